@@ -22,9 +22,8 @@ def _node(control: Control, name: str) -> Sheet:
 
 
 def _agents(control: Control, _which: Selection) -> Table:
-    return fleet_views.agents(
-        fleet.agents(control), control.clock.now(), reserved.unreserved(control)
-    )
+    agents = fleet.agents(control)
+    return fleet_views.agents(agents, control.clock.now(), reserved.unreserved(control, agents))
 
 
 def _agent(control: Control, name: str) -> Sheet:
@@ -33,7 +32,7 @@ def _agent(control: Control, name: str) -> Sheet:
         control.store.fleet.deployments(agent=name),
         control.store.fleet.workers(agent=name),
     )
-    unreserved = reserved.unreserved(control)
+    unreserved = reserved.unreserved(control, [found])
     return fleet_views.agent_sheet(found, claims, own, control.clock.now(), unreserved)
 
 

@@ -22,7 +22,8 @@ def listed(control: Control) -> list[HostRow]:
     for deployment in control.store.fleet.deployments():
         if deployment.status not in _ENDED:
             given[deployment.agent] += deployment.cpus
-    unreserved = reserved.unreserved(control)
+    agents = fleet.agents(control)
+    unreserved = reserved.unreserved(control, agents)
     return [
         HostRow(
             agent=agent,
@@ -32,5 +33,5 @@ def listed(control: Control) -> list[HostRow]:
             cpu=metrics.recent_cpu(control, agent.name, _POINTS),
             unreserved=unreserved.get(agent.name, Offer()),
         )
-        for agent in fleet.agents(control)
+        for agent in agents
     ]

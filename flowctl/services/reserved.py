@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
+from flowctl.model.fleet import Agent
 from flowctl.model.reservations import Offer
 from flowctl.planning.free_capacity import FreeCapacity
 from flowctl.services.control import Control
 
 
-def unreserved(control: Control) -> dict[str, Offer]:
-    """Return the memory and GPUs of each agent that no deployment has reserved."""
+def unreserved(control: Control, agents: Iterable[Agent]) -> dict[str, Offer]:
+    """Return the memory and GPUs of these agents that no deployment has reserved."""
     fleet = control.store.fleet
-    capacity = FreeCapacity(fleet.agents(), fleet.deployments(), fleet.reservations())
+    capacity = FreeCapacity(agents, fleet.deployments(), fleet.reservations())
     return {
         name: Offer(memory=max(0, left.memory), gpus=max(0, left.gpus))
         for name, left in capacity.left.items()

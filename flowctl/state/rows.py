@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any, TypeVar, cast
 
 from msgspec import Struct
-from peewee import SQL, Node, fn
+from peewee import SQL, BigIntegerField, Node, TextField, fn
 
 from flowctl.errors import Conflict, InvalidInput, NotFound
 from flowctl.model.calls import Event
@@ -20,7 +20,7 @@ from flowctl.model.naming import nearest
 from flowctl.state.bulk_sql import insert_new, insert_rows
 from flowctl.state.database import Database
 from flowctl.state.drivers import Rows
-from flowctl.state.fields import clean, micros, moment
+from flowctl.state.fields import TextColumn, clean, micros, moment
 from flowctl.state.sql_cache import written
 from flowctl.state.tables import CounterRow, NetworkRow, Table, columns, table_name
 from flowctl.state.traffic_tables import LeaseRow
@@ -29,6 +29,8 @@ S = TypeVar("S", bound=Struct)
 
 READ_ALL_FROM = 500
 """Number of names from which reading all rows is cheaper than single queries."""
+_UNCONVERTED = frozenset({TextField, TextColumn, BigIntegerField})
+"""Kinds of columns whose values both drivers return with the right type."""
 
 
 def load(
@@ -71,8 +73,13 @@ def select(
     kind = ("select", table, *[field.name for field in fields], len(order), locks)
     parts = [*where, *order, *([] if limit is None else [limit])]
     rows = database.execute(*written(database, kind, parts, build)).fetchall()
-    readers = [field.python_value for field in fields]
-    return [tuple([read(value) for read, value in zip(readers, row, strict=True)]) for row in rows]
+    if not rows:
+        return []
+    converted = [
+        values if type(field) in _UNCONVERTED else map(field.python_value, values)
+        for field, values in zip(fields, zip(*rows, strict=True), strict=True)
+    ]
+    return list(zip(*converted, strict=True))
 
 
 def count(database: Database, table: Any, *where: Any) -> int:

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime
+from itertools import repeat
+from operator import attrgetter
 from typing import Any, TypeVar
 
 import msgspec
@@ -121,24 +123,22 @@ def build(
 ) -> Table:
     """Return the table of some objects."""
     objects = list(objects)
-    values = [[field.value(thing) for field in fields] for thing in objects]
-    keys = [
-        [OLDER[field.key], field.key] if field.key in OLDER else [field.key] for field in fields
+    # Column by column, because each is one call of `map`: listings have thousands of rows.
+    values = [list(map(field.read or attrgetter(field.key), objects)) for field in fields]
+    cells = [
+        map(field.show, column, repeat(now)) for field, column in zip(fields, values, strict=True)
     ]
+    documents = {
+        key: column
+        for field, column in zip(fields, builtin(values), strict=True)
+        for key in (OLDER.get(field.key, field.key), field.key)
+    }
     return Table(
         kind=kind,
         columns=tuple(field.column for field in fields),
-        rows=tuple(
-            tuple(field.show(value, now) for field, value in zip(fields, row, strict=True))
-            for row in values
-        ),
+        rows=tuple(zip(*cells, strict=True)),
         items=tuple(
-            {
-                key: value
-                for spellings, value in zip(keys, map(builtin, row), strict=True)
-                for key in spellings
-            }
-            for row in values
+            dict(zip(documents, row, strict=True)) for row in zip(*documents.values(), strict=True)
         ),
         names=tuple(name(thing) for thing in objects),
         footer=footer,
