@@ -9,7 +9,8 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
+from functools import partial
 from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING
 
@@ -37,14 +38,14 @@ class IdleQueues:
         name: str,
     ) -> None:
         self._opener, self._inbox, self._name = opener, inbox, name
-        self._changes: SimpleQueue[tuple[Key, frozenset[str]]] = SimpleQueue()
+        self._work: SimpleQueue[Callable[[], None]] = SimpleQueue()
         self._thread: threading.Thread | None = None
         self._watched: dict[Key, frozenset[str]] = {}
         self._lock = threading.Lock()
 
     def watch(self, key: Key, queues: frozenset[str]) -> None:
         """Watch exactly these queues for a deployment, without waiting for the broker."""
-        self._changes.put((key, queues))
+        self._work.put(partial(self._replace, key, queues))
         if self._thread is None:
             self._thread = threading.Thread(target=self._run, name="idle queues", daemon=True)
             self._thread.start()
@@ -54,14 +55,13 @@ class IdleQueues:
             self._subscription = self._subscribe(control.broker)
             while True:
                 try:
-                    key, queues = self._changes.get(timeout=REFRESH_INTERVAL)
+                    work = self._work.get(timeout=REFRESH_INTERVAL)
                 except Empty:
-                    self._refresh()
-                else:
-                    self._forget([key])
-                    self._add(key, queues)
+                    work = self._refresh
+                work()
 
-    def _add(self, key: Key, queues: frozenset[str]) -> None:
+    def _replace(self, key: Key, queues: frozenset[str]) -> None:
+        self._forget([key])
         if queues:
             with self._lock:
                 self._watched[key] = queues
@@ -99,5 +99,11 @@ class IdleQueues:
             # First, because the broker would deliver the message here again.
             self._forget(keys)
             self._subscription.nack([delivery.tag])
-            for key in keys:
-                self._inbox.put(MessageArrived(key))
+            self._work.put(partial(self._report, keys))
+
+    def _report(self, keys: Iterable[Key]) -> None:
+        """Report deployments once their message is back, or their workers could get later ones first."""
+        with suppress(FlowError):  # without a broker, no worker gets any
+            self._subscription.flush()
+        for key in keys:
+            self._inbox.put(MessageArrived(key))

@@ -91,6 +91,10 @@ class Subscription(Protocol):
         """Return deliveries to their queues."""
         ...
 
+    def flush(self) -> None:
+        """Wait until earlier acknowledgements and returns are with the broker; not in a callback."""
+        ...
+
     def close(self) -> None:
         """Stop consuming and return all unacknowledged deliveries."""
         ...

@@ -147,7 +147,6 @@ def test_a_message_survives_an_agent_that_dies_before_it_returns_it(
     until_ready(broker, queue, 3)
     agent.queues.watch(ONE, frozenset([queue]))
     assert agent.next() == ONE
-    until_ready(broker, queue, 3)
     with consuming(broker, queue, ack=True) as inbox:
         inbox.wait(3)
         assert inbox.bodies() == bodies

@@ -1,6 +1,6 @@
 """The consumers of one embedded broker object: what each holds, and which tags are void.
 
-The writer's thread claims messages for them at the end of its transactions. The delivery thread
+The writer claims messages for them at the end of its transactions. The delivery thread
 then passes the messages to their callbacks.
 """
 
@@ -66,6 +66,10 @@ class EmbeddedSubscription:
     def nack(self, tags: Sequence[Tag]) -> None:
         """Return deliveries to their queues."""
         self._home.end(self, tags, rows.release)
+
+    def flush(self) -> None:
+        """Wait until earlier acknowledgements and returns are written."""
+        self._home.writer.call(_nothing)
 
     def close(self) -> None:
         """Stop consuming and return unacknowledged deliveries."""
@@ -141,7 +145,8 @@ class Consumers:
         with self._lock:
             subscription.prefetch = prefetch
             subscription.more = True
-        self.request_claim()
+        if self._with_room():
+            self.writer.submit(_nothing, sync=False)
 
     def end(
         self,
@@ -169,17 +174,13 @@ class Consumers:
             session = self.session
         self.writer.call(lambda tx: _close(tx, session, subscription, ids))
 
-    def request_claim(self) -> None:
-        """Start a transaction that claims messages, if a subscription has room for any."""
-        if self._with_room():
-            self.writer.submit(_nothing, sync=False)
-
     def check_all_queues(self) -> None:
-        """Assume that every queue may have ready messages."""
+        """Claim messages from all queues, if a subscription has room; for the delivery thread."""
         with self._lock:
             for subscription in self._subscriptions.values():
                 subscription.more = True
-        self.request_claim()
+        if self._with_room():
+            self.writer.run_if_idle(_nothing)
 
     def claim(self, tx: Transaction) -> None:
         """Claim messages for free places; called by the writer at the end of each transaction."""

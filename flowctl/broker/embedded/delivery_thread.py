@@ -140,6 +140,7 @@ class DeliveryThread:
                 pass
         if self._heard():
             self.consumers.check_all_queues()
+            self._deliver()
             self._check_due()
 
     def _time_left(self) -> float:

@@ -1,4 +1,4 @@
-"""The only thread of an embedded broker that writes; it groups pending jobs into transactions.
+"""The thread of an embedded broker that writes; it groups pending jobs into transactions.
 
 Syncing a commit to disk takes longer than its statements, so all jobs that arrive during a commit
 go into the next one. Claims and acknowledgements do not wait for the sync: they survive the death
@@ -121,6 +121,26 @@ class Writer(FileUser):
             raise BrokerUnavailable(
                 f"embedded broker {self._path} did not answer within {timeout:g} s"
             ) from error
+
+    def run_if_idle(self, work: Callable[[Transaction], object]) -> None:
+        """Run `work` without a sync: in this thread if nothing else is written, which saves two wake-ups.
+
+        Only for threads of the broker, and for work that may overtake submitted jobs.
+        """
+        is_idle = self._started and not (self._jobs or self._closing)
+        if not is_idle or not self.at_work.acquire(blocking=False):
+            self.submit(work, sync=False)
+            return
+        try:
+            was_synced, job = self._owed_since is None, Job(work, inf, Future(), sync=False)
+            _start(job)
+            if not self._closing:  # else the file may be closed for good
+                self._commit([job])
+        finally:
+            self.at_work.release()
+        if was_synced or self._jobs:  # the thread has to sync later, or to repeat the job
+            with self._changed:
+                self._changed.notify()
 
     def close(self) -> None:
         """Run the submitted jobs as far as possible, and end the thread."""

@@ -18,10 +18,11 @@ from pika.exceptions import AMQPError
 from flowctl.broker.base import Broken, Delivery
 from flowctl.broker.rabbit.arguments import refused_name
 from flowctl.broker.rabbit.channel_script import ScriptRunner
+from flowctl.broker.rabbit.closing import close_channel
 from flowctl.broker.rabbit.codec import Delivered, encode_settled
 from flowctl.broker.rabbit.connection import RabbitConnection, refusal_of
 from flowctl.broker.rabbit.loop import Loop
-from flowctl.broker.rabbit.prefetch import QueueConsumers, SubscriptionConsumers, cancel, shares
+from flowctl.broker.rabbit.prefetch import QueueConsumers, SubscriptionConsumers, shares
 from flowctl.broker.rabbit.read import parse_delivery
 from flowctl.broker.rabbit.refused import RefusedQueues
 from flowctl.broker.rabbit.topology import Topology, ensure
@@ -33,8 +34,7 @@ CALM = 1.0
 """Seconds between checks which queues are active."""
 MISSING_PAUSE = 2.0
 """Seconds between checks for a missing queue."""
-LEAVE_WITHIN = 3.0
-"""Seconds after which a subscription is closed although cancels were not confirmed."""
+FLUSH_WITHIN = 3.0
 _REOPEN = 0.5
 _Tags = Sequence[tuple[int, int]]
 
@@ -105,6 +105,10 @@ class RabbitSubscription:
     def nack(self, tags: _Tags) -> None:
         """Return deliveries to their queues."""
         self._later(False, tags)
+
+    def flush(self) -> None:
+        """Wait until earlier acknowledgements and returns are sent."""
+        self._loop.ask(self._settle_all, FLUSH_WITHIN)
 
     def close(self) -> None:
         """Stop consuming and return all unacknowledged deliveries."""
@@ -367,32 +371,6 @@ class RabbitSubscription:
             return
         channel.add_on_close_callback(lambda _channel, _error: done())
         try:
-            self._leave(channel)
+            close_channel(self._loop, channel, self._flows, self._intake)
         except AMQPError:
             done()
-
-    def _leave(self, channel: Any) -> None:
-        """End the consumers, give back by name, then close.
-
-        The queues answer an end only after the acks before it, and those under way when a channel
-        closes may be lost. What a closing channel gives back counts as a failed delivery.
-        """
-        left = set(self._flows.living())
-
-        def ended(frame: Any) -> None:
-            left.discard(frame.method.consumer_tag)
-            if not left:
-                self._give_all_back(channel)
-
-        channel.add_callback(ended, [spec.Basic.CancelOk], one_shot=False)
-        for tag in self._flows.tags():
-            cancel(channel, tag)
-        self._loop.later(LEAVE_WITHIN if left else 0.0, lambda: self._give_all_back(channel))
-
-    def _give_all_back(self, channel: Any) -> None:
-        if channel.is_open:
-            # This includes deliveries that arrived before the cancel was confirmed.
-            if self._intake.unsettled:
-                channel.basic_nack(max(self._intake.unsettled), multiple=True)
-                self._intake.lost()
-            channel.close()

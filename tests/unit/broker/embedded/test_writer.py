@@ -12,6 +12,7 @@ import pytest
 from flowctl.broker.embedded.writer import Writer
 from flowctl.clock import SystemClock
 from flowctl.errors import BrokerUnavailable
+from tests.cluster import until
 from tests.inbox import PATIENCE
 
 
@@ -51,6 +52,31 @@ def test_what_nobody_waits_for_is_on_the_disk_soon_without_more_work(
     writer.submit(lambda _tx: None, sync=False).result(PATIENCE)
     assert disk.synced.acquire(timeout=PATIENCE)
     assert disk.count == 1
+
+
+def test_an_idle_writer_lets_the_caller_write_and_syncs_later(writer: Writer, disk: Disk) -> None:
+    writer.call(lambda _tx: None)
+    assert disk.synced.acquire(timeout=PATIENCE)
+    threads: list[threading.Thread] = []
+
+    def is_run_here() -> bool:  # the thread of the writer may not have finished its turn yet
+        ran = threading.Event()
+        writer.run_if_idle(lambda _tx: (threads.append(threading.current_thread()), ran.set()))
+        assert ran.wait(PATIENCE)
+        return threads[-1] is threading.current_thread()
+
+    until(is_run_here, "the caller writes")
+    assert disk.synced.acquire(timeout=PATIENCE)
+
+
+def test_a_busy_writer_does_the_work_itself_afterwards(writer: Writer) -> None:
+    began, go_on, done = threading.Event(), threading.Event(), threading.Event()
+    writer.submit(lambda _tx: began.set() or go_on.wait(PATIENCE))
+    assert began.wait(PATIENCE)
+    writer.run_if_idle(lambda _tx: done.set())
+    assert not done.is_set()
+    go_on.set()
+    assert done.wait(PATIENCE)
 
 
 class Ahead(SystemClock):
