@@ -73,13 +73,31 @@ class Canvases(CommitRepository, Outbox):
             self._known.pop(old, None)
         return found
 
-    @idempotent_writing
     def conclude(self, batch: Sequence[Finished], *, sent: Sequence[Outgoing] = ()) -> Follow:
         """Do as `commit` does, and move the canvases on that these calls are steps of, or begin.
 
         Returned is for each call that won what is to be sent beside its own outputs. Nothing is returned
         for a canvas that another send with the same key began.
         """
+        follow = (
+            self._next_steps(batch[0], sent) if len(batch) == 1 and self._tries_fresh() else None
+        )
+        return follow or self._conclude(batch, sent)
+
+    def _next_steps(self, step: Finished, sent: Sequence[Outgoing]) -> Follow | None:
+        """Record a step in one statement if only messages follow from it, as within a pipeline."""
+        pointer = None if step.launch else read_pointer(step.pointer)
+        canvas = self._known.get(pointer.canvas) if pointer else None
+        if pointer is None or canvas is None or step.call.status is not CallStatus.FINISHED:
+            return None
+        turn = CanvasChanges(self.database.clock.now())
+        self._advance(turn, canvas, pointer, step, is_failed=False)
+        if not turn.only_sends() or not self._commit_fresh([step], sent, canvas.id, turn.outgoing):
+            return None
+        return Follow({step.call.id: tuple(outgoing for _, outgoing in turn.outgoing)})
+
+    @idempotent_writing
+    def _conclude(self, batch: Sequence[Finished], sent: Sequence[Outgoing]) -> Follow:
         begun = self._begin([outcome.launch for outcome in batch if outcome.launch])
         is_new = [outcome.launch is None or outcome.launch.canvas.id in begun for outcome in batch]
         told, won = self._commit(list(compress(batch, is_new)), sent)

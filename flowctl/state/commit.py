@@ -89,16 +89,28 @@ class CommitRepository(Repository):
         A call with an outcome keeps it, and nothing of the later one is written. Repeating a batch
         is safe.
         """
-        won: set[CallId] = set()
-        if self.database.driver.has_procedures and self._clock.monotonic() >= self._fresh_from:
-            won = self._commit_fresh(batch, sent)
+        won = self._commit_fresh(batch, sent) if self._tries_fresh() else None
         return won or self._commit_any(batch, sent)
 
+    def _tries_fresh(self) -> bool:
+        """Return whether a single-statement commit is worth an attempt."""
+        return self.database.driver.has_procedures and self._clock.monotonic() >= self._fresh_from
+
     @single_statement
-    def _commit_fresh(self, batch: Sequence[Finished], sent: Sequence[Outgoing]) -> set[CallId]:
-        """Record calls without any earlier record; return none if there is one."""
+    def _commit_fresh(
+        self,
+        batch: Sequence[Finished],
+        sent: Sequence[Outgoing],
+        canvas: str = "",
+        steps: Sequence[tuple[CallId, Outgoing]] = (),
+    ) -> set[CallId]:
+        """Record calls without any earlier record; return none if there is one.
+
+        With a `canvas`, it must be running without a failure, and its next `steps` go into the outbox.
+        """
         items = {outcome.call.id: outcome for outcome in batch if outcome.record}
         outgoing = [(outcome.call.id, out) for outcome in batch for out in outcome.outgoing]
+        outgoing += steps
         if len(items) < len(batch) or len(outgoing) + len(sent) > MAX_ONE_STATEMENT:
             return set()
         ordered = [items[id_] for id_ in sorted(items)]
@@ -111,7 +123,7 @@ class CommitRepository(Repository):
             keys(sent),
         )
         with representable():
-            is_new = self.database.driver.record_fresh(self.database.cursor(), *groups)
+            is_new = self.database.driver.record_fresh(self.database.cursor(), groups, canvas)
         if is_new:
             return set(items)
         # The next commit would probably fail for the same reason.

@@ -177,13 +177,12 @@ class Driver(Protocol):
         """Insert rows under a conflict rule and return the ids of those that were written."""
         ...
 
-    def record_fresh(
-        self, cursor: Any, calls: Rows, results: Rows, told: Rows, posted: Rows, sent: Rows
-    ) -> bool:
+    def record_fresh(self, cursor: Any, groups: Sequence[Rows], canvas: str) -> bool:
         """Record a commit in a separate transaction, if all of it is new; else do nothing.
 
-        False if something is already recorded, or a table that requires further queries is not
-        empty.
+        `groups` are calls, results, events, new messages and sent ones. False if something is already
+        recorded, a table that requires further queries is not empty, or the given `canvas` has ended,
+        has failed or is locked.
         """
         return False
 

@@ -32,7 +32,7 @@ from flowctl.forking import sever
 from flowctl.settings import redact
 from flowctl.state.account_errors import explained
 from flowctl.state.drivers import PATIENCE, Channel, Driver, DriverError, Kind, Mode, Rows
-from flowctl.state.postgres_commit import PROCEDURE
+from flowctl.state.postgres_commit import CALL, CALL_IN_CANVAS, PROCEDURE
 from flowctl.state.statement_timeout import StatementTimeout
 
 _PATIENCE_MS = int(PATIENCE * 1000)
@@ -278,14 +278,14 @@ class PostgresDriver(Driver):
         self.insert(cursor, table, columns, rows, f"{rule} RETURNING id")
         return [id_ for (id_,) in cursor.fetchall()]
 
-    def record_fresh(
-        self, cursor: Any, calls: Rows, results: Rows, told: Rows, posted: Rows, sent: Rows
-    ) -> bool:
+    def record_fresh(self, cursor: Any, groups: Sequence[Rows], canvas: str) -> bool:
         """Call the procedure of `postgres_commit.py`."""
-        groups = (calls, results, told, posted, sent)
         documents = [_document(*group) if group.rows else None for group in groups]
-        cursor.execute("SELECT record_fresh(%s, %s, %s, %s, %s)", documents)
-        return bool(cursor.fetchone()[0])
+        if canvas:
+            cursor.execute(CALL_IN_CANVAS, [*documents, canvas])
+        else:
+            cursor.execute(CALL, documents)
+        return bool(cursor.fetchone() == (True,))
 
     def delete(self, cursor: Any, table: str, columns: Sequence[str], keys: Sequence[Any]) -> None:
         """Delete the rows whose columns are one of the keys."""

@@ -47,3 +47,7 @@ $$
 
 When adding a column to these tables, change it here and install it again in a new migration.
 """
+
+CALL = "SELECT record_fresh(%s, %s, %s, %s, %s)"
+CALL_IN_CANVAS = f"{CALL} FROM (SELECT FROM canvas WHERE id = %s AND NOT failed FOR UPDATE SKIP LOCKED) AS running"
+"""The procedure runs only if the canvas can be locked, so a cancellation comes before or after it."""

@@ -10,6 +10,7 @@ import pytest
 from flowctl.model.commits import Finished
 from flowctl.state.drivers import Mode
 from flowctl.state.store import Store, open_store
+from tests.canvases import done, launched, pipeline, step
 from tests.servers.postgres import PostgresServer
 from tests.stores import finished, outgoing
 
@@ -64,3 +65,17 @@ def test_what_is_on_record_takes_the_way_of_many_statements(
     assert store.traffic.commit(later) == {"c2"}
     assert transactions == [Mode.HOT]
     assert state_of(store) == (2, ["c1", "c2"], ["o2"])
+
+
+def test_a_step_within_a_pipeline_takes_one_statement(
+    store: Store, transactions: list[Mode]
+) -> None:
+    (first,) = store.traffic.conclude([launched(pipeline(*[step()] * 4), 5)])["root"]
+    (second,) = store.traffic.conclude([done(first)], sent=[first])[first.message.id]
+    transactions.clear()
+    (third,) = store.traffic.conclude([done(second)], sent=[second])[second.message.id]
+    assert transactions == []
+    assert state_of(store)[2] == [third.message.id]
+    store.traffic.cancel_canvas("root")
+    assert store.traffic.conclude([done(third)], sent=[third]) == {third.message.id: ()}
+    assert state_of(store)[2] == []
