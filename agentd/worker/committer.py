@@ -10,14 +10,11 @@ calls are found finished and only the committed outputs are published again, und
 
 from __future__ import annotations
 
-import logging
 import threading
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from itertools import chain
 from typing import Any, TypeVar
-
-import msgspec
 
 from agentd.worker.active_call import ActiveCall
 from agentd.worker.batches import MAX_BATCH, Commit, CommitterCallbacks, PendingWork
@@ -27,20 +24,18 @@ from agentd.worker.duplicates import Duplicates
 from agentd.worker.joins import complete
 from agentd.worker.outputs import Batch, Outputs
 from agentd.worker.pool import Pool
+from agentd.worker.recording import is_winner, record
 from agentd.worker.replies import replies_from_record, replies_of
 from agentd.worker.start_counts import crash_loop_failure, start_event
-from flowctl.errors import FlowError, Unavailable
+from flowctl.errors import Unavailable
 from flowctl.failpoints import reach
 from flowctl.model.calls import Answer, Call, Event
-from flowctl.model.canvas import Follow
-from flowctl.model.commits import Claim, Finished
+from flowctl.model.commits import Claim
 from flowctl.model.joining import Arrival
-from flowctl.model.messages import Failure, Message, Outgoing
-from flowctl.model.states import CallStatus
+from flowctl.model.messages import Message, Outgoing
 from flowctl.services import replies
 from flowctl.services.control import Control
 
-log = logging.getLogger(__name__)
 T = TypeVar("T")
 
 _RETRY_DELAYS = (0.05, 5.0)
@@ -231,45 +226,27 @@ class Committer:
     def _commit(self, commits: list[Commit], sent: list[Outgoing]) -> None:
         reach("worker.executed")
         began = self._control.clock.monotonic()
-        winners = self._retry(lambda: self._record(commits, sent))
+        winners = self._retry(lambda: record(self._control, commits, sent))
         if winners is None:
             return
         took = began, self._control.clock.monotonic()
         reach("worker.committed")
         self._retry(lambda: self._duplicates.release(commit.item.message.id for commit in commits))
-        won = [commit for commit in commits if _is_winner(commit.finished, winners)]
+        won = [commit for commit in commits if is_winner(commit.finished, winners)]
         outcomes = chain.from_iterable(replies_of(c.item, c.finished, took) for c in won)
         self._reply([*outcomes, *winners.answers])
-        lost = [commit.item for commit in commits if not _is_winner(commit.finished, winners)]
+        lost = [commit.item for commit in commits if not is_winner(commit.finished, winners)]
         outgoing = [message for commit in won for message in commit.finished.outgoing]
         outgoing += [
             message for commit in won for message in winners.get(commit.finished.call.id, ())
         ]
-        self._outputs.publish(Batch([commit.item for commit in won], outgoing))
+        # Only a recorded call does not run again if its message is redelivered.
+        is_hurry = all(commit.item.is_awaited and commit.finished.record for commit in won)
+        self._outputs.publish(Batch([commit.item for commit in won], outgoing, acks_later=is_hurry))
         if lost:
             # Another worker recorded these first, or runs a later attempt: it sends the outputs.
             self._reply(replies_from_record(lost))
             self._outputs.publish(Batch(lost, []))
-
-    def _record(self, commits: list[Commit], sent: list[Outgoing]) -> Follow:
-        """Return the calls recorded now, each with the messages that its canvas sends."""
-        finished = [commit.finished for commit in commits]
-        traffic = self._control.store.traffic
-        try:
-            if any(outcome.pointer or outcome.launch for outcome in finished):
-                return traffic.conclude(finished, sent=sent)
-            return Follow(dict.fromkeys(traffic.commit(finished, sent=sent), ()))
-        except Unavailable:
-            raise
-        except FlowError as error:
-            if len(commits) > 1:
-                records = [self._record([commit], sent) for commit in commits]
-                return Follow(
-                    {call_id: more for record in records for call_id, more in record.items()},
-                    [answer for record in records for answer in record.answers],
-                )
-            log.error("call %s cannot be recorded: %s", finished[0].call.id, error)
-            return traffic.conclude([_unrecordable(finished[0], error)])
 
     def _look_up(self, items: list[ActiveCall]) -> None:
         verdict = self._duplicates.judge(items)
@@ -332,7 +309,7 @@ class Committer:
     def _acknowledge(self, batch: Batch) -> None:
         if batch.outgoing:
             reach("worker.published")
-        self._ack(batch.items)
+        self._ack(batch.items, later=batch.acks_later)
         reach("worker.acked")
         with self._changed:
             if batch.is_leased:
@@ -342,10 +319,9 @@ class Committer:
                 self._pending.sent.extend(batch.outgoing)
         self._callbacks.release(batch.items)
 
-    def _ack(self, items: list[ActiveCall]) -> None:
-        tags = [tag for item in items for tag in item.take_tags()]
-        if tags:
-            self._consumer.ack(tags)
+    def _ack(self, items: list[ActiveCall], *, later: bool = False) -> None:
+        if tags := [tag for item in items for tag in item.take_tags()]:
+            (self._consumer.ack_later if later else self._consumer.ack)(tags)
 
     def _finish(self, batches: Sequence[Batch]) -> None:
         """End leases, after the outbox entries that they protected from the scheduler are gone."""
@@ -379,16 +355,3 @@ class Committer:
         if bool(why) != self._has_error:
             self._has_error = bool(why)
             self._callbacks.trouble(why)
-
-
-def _is_winner(finished: Finished, winners: Follow) -> bool:
-    """Return whether this outcome is the one on record; without a record every outcome counts."""
-    return not finished.record or finished.call.id in winners
-
-
-def _unrecordable(finished: Finished, error: FlowError) -> Finished:
-    failure = Failure(type="record", message=f"the outcome cannot be recorded: {error}")
-    call = msgspec.structs.replace(
-        finished.call, status=CallStatus.FAILED, failure=failure, output="", outputs=0, size=0
-    )
-    return Finished(call=call, pointer=finished.pointer, traceparent=finished.traceparent)

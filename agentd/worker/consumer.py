@@ -6,27 +6,39 @@ long calls, a worker would receive them one at a time.
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Sequence, Set
+from math import inf
 
 from msgspec import structs
 
 from flowctl.broker.base import Broken, Broker, Delivery, Subscription
+from flowctl.clock import Clock
 
 MAX_GATHERED = 256
 """Values for gathers that a worker holds at once; one transaction stores them."""
+ACK_DELAY = 0.02
+"""Seconds for which `ack_later` collects acknowledgements."""
+_DELAYED_SHARE = 4
+"""Delayed acknowledgements use at most a quarter of the prefetch of a queue."""
 
 Tag = tuple[int, int]
 Receive = Callable[[Sequence[Delivery | Broken]], None]
 
 
 class Consumer:
-    """Both subscriptions of a worker. `ack` and `nack` may be called from any thread.
+    """Both subscriptions of a worker. `ack`, `ack_later` and `nack` may be called from any thread.
 
     Each subscription numbers its tags separately: those of gathers are negative here.
     """
 
     def __init__(
-        self, broker: Broker, name: str, receive: Receive, on_state: Callable[[bool, str], None]
+        self,
+        broker: Broker,
+        name: str,
+        clock: Clock,
+        receive: Receive,
+        on_state: Callable[[bool, str], None],
     ) -> None:
         self._broker = broker
         self._name = name
@@ -36,6 +48,11 @@ class Consumer:
         self._subscriptions: dict[bool, Subscription] = {}
         """Keyed by whether it is the subscription for gathers."""
         self._windows: dict[bool, int] = {}
+        self._clock = clock
+        self._lock = threading.Lock()
+        self._delayed: list[Tag] = []
+        self.acks_due = inf
+        """When `send_due_acks` must be called."""
 
     def consume(self, queues: Set[str], gathers: Set[str]) -> None:
         """Consume from exactly these queues; values for gathers come from `gathers`."""
@@ -76,6 +93,29 @@ class Consumer:
             if mine := _tags_of(tags, is_gather=is_gather):
                 subscription.ack(mine)
 
+    def ack_later(self, tags: Sequence[Tag]) -> None:
+        """Acknowledge deliveries together with those that follow soon, if the prefetch has room.
+
+        A broker writes each acknowledgement to its disk, and the next message would wait behind it.
+        """
+        room = self._windows.get(False, 0) // (_DELAYED_SHARE * max(1, len(self._queues[False])))
+        with self._lock:
+            self._delayed.extend(tags)
+            self.acks_due = min(self.acks_due, self._clock.monotonic() + ACK_DELAY)
+            is_full = len(self._delayed) > room
+        if is_full:
+            self._send_delayed()
+
+    def send_due_acks(self) -> None:
+        """Send the delayed acknowledgements if their time is over."""
+        if self._clock.monotonic() >= self.acks_due:
+            self._send_delayed()
+
+    def _send_delayed(self) -> None:
+        with self._lock:
+            tags, self._delayed, self.acks_due = self._delayed, [], inf
+        self.ack(tags)
+
     def nack(self, tags: Sequence[Tag]) -> None:
         """Return deliveries to their queues."""
         for is_gather, subscription in self._subscriptions.items():
@@ -84,6 +124,7 @@ class Consumer:
 
     def close(self) -> None:
         """Stop consuming and return all unacknowledged deliveries."""
+        self._send_delayed()
         for subscription in self._subscriptions.values():
             subscription.close()
 

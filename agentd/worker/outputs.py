@@ -38,6 +38,8 @@ class Batch:
     items: list[ActiveCall]
     outgoing: list[Outgoing]
     """Messages to delete from the outbox afterwards."""
+    acks_later: bool = False
+    """Whether the next call probably follows at once, and goes before the acknowledgement."""
     left: int = 0
     """Number of unconfirmed outputs."""
     since: float = 0.0

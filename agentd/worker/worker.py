@@ -1,7 +1,6 @@
 """The worker's main thread: deliveries in, calls to executors, outcomes to the committer.
 
-Other threads only add functions to its inbox and wake it. It waits for nothing but its selector;
-database and broker are used by the committer.
+Other threads use its inbox. It waits for nothing but its selector; the committer uses the database.
 """
 
 from __future__ import annotations
@@ -9,7 +8,7 @@ from __future__ import annotations
 import logging
 import selectors
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
 from math import inf
 from typing import Any
@@ -27,6 +26,7 @@ from agentd.worker.executor_setup import make_executor, needs_new_executors, tas
 from agentd.worker.executors import Executor
 from agentd.worker.identity import Identity
 from agentd.worker.idle_timer import IdleTimer
+from agentd.worker.inbox import Inbox
 from agentd.worker.joins import arrival, is_gathered
 from agentd.worker.loaded_files import LoadedCode
 from agentd.worker.long_calls import LongCalls
@@ -53,14 +53,15 @@ DRAIN_SECONDS, COMMIT_SECONDS = current().drain_timeout, 30.0
 
 
 class Worker:
-    """Holds the calls of this worker; only `post`, `ring` and `stop` may be used by other threads."""
+    """Holds the calls of this worker; only `stop` may be used by other threads."""
 
     def __init__(self, control: Control, identity: Identity) -> None:
         self._clock = control.clock
         self._identity = identity
-        self._inbox: deque[Callable[[], None]] = deque()
         self._selector = selectors.DefaultSelector()
         self._wakeup = Wakeup(self._selector, identity.wakeup_pipe, lambda: self._committer.wake())
+        self._inbox = Inbox(self._wakeup.ring, self._after_other_thread)
+        post, run = self._inbox.post, self._inbox.run
         reports = ExecutorCallbacks(
             self._on_ended, self._on_returned, self._on_ready, self._on_broken
         )
@@ -79,8 +80,9 @@ class Worker:
         self._consumer = Consumer(
             control.broker,
             identity.worker,
-            receive=lambda batch: self.post(partial(self._receive, batch, self._clock.monotonic())),
-            on_state=lambda up, why: self.post(lambda: self._set_broker_state(up, why)),
+            control.clock,
+            receive=lambda batch: run(partial(self._receive, batch, self._clock.monotonic())),
+            on_state=lambda up, why: post(lambda: self._set_broker_state(up, why)),
         )
         self._prefetch = 0
         self._is_crowded = False
@@ -92,34 +94,25 @@ class Worker:
         self._watcher = AssignmentWatcher(
             control,
             identity,
-            assign=lambda assignment: self.post(lambda: self._assign(assignment)),
-            drop=lambda *found: self.post(partial(self._drop, *found)),
-            trouble=lambda why: self.post(lambda: self._set_error("follower", why)),
+            assign=lambda assignment: post(lambda: self._assign(assignment)),
+            drop=lambda *found: post(partial(self._drop, *found)),
+            trouble=lambda why: post(lambda: self._set_error("follower", why)),
             is_notified=self._wakeup.is_connected,
         )
         self._idle = IdleTimer(control.clock, has_agent=lambda: self._watcher.may_end)
         self._committer = Committer(
             control,
             CommitterCallbacks(
-                run=lambda items: self.post(lambda: self._ready.extend(items)),
-                release=lambda items: self.post(lambda: self._release(items)),
-                trouble=lambda why: self.post(lambda: self._set_error("keeper", why)),
-                full=lambda queue: self.post(lambda: self._reporter.wait_for(queue)),
+                run=lambda items: post(lambda: self._ready.extend(items)),
+                release=lambda items: run(lambda: self._release(items)),
+                trouble=lambda why: post(lambda: self._set_error("keeper", why)),
+                full=lambda queue: post(lambda: self._reporter.wait_for(queue)),
                 tick=self._watcher.tick,
                 pace=lambda: self._watcher.pace,
             ),
             identity.worker,
             self._consumer,
         )
-
-    def post(self, act: Callable[[], None]) -> None:
-        """Run `act` in the worker's thread; may be called from any thread."""
-        self._inbox.append(act)
-        self.ring()
-
-    def ring(self) -> None:
-        """Wake the worker's thread; safe in a signal handler."""
-        self._wakeup.ring()
 
     def stop(self) -> None:
         """Finish running calls, return the others, then exit; a second call exits at once."""
@@ -129,42 +122,50 @@ class Worker:
     def _stop_within(self, seconds: float) -> None:
         self._deadline = min(self._deadline, self._clock.monotonic() + seconds)
         self._next_tick = 0.0
-        self.ring()
+        self._wakeup.ring()
 
     def run(self) -> int:
         """Serve until stopped; return the exit status."""
         self._report()
         self._committer.start()
         while not self._is_over():
-            self._run_once(self._pause())
+            self._run_once()
         self._close()
         return 0
 
-    def _run_once(self, timeout: float) -> None:
-        for key, events in self._selector.select(timeout):
+    def _run_once(self) -> None:
+        now, until = self._clock.monotonic(), self._next_work()
+        select = partial(self._selector.select, 0.0 if self._inbox else until - now)
+        for key, events in self._inbox.wait(select, until):
             self._next_tick = min(self._next_tick, self._clock.monotonic() + TICK)
             if key.data is None:
                 self._wakeup.handle_events(key.fd)
             elif key.fileobj in self._selector.get_map():
                 self._executors.handle_events(key.data[0], key.data[1], events)
-        for _ in range(len(self._inbox)):
-            self._inbox.popleft()()
-        self._dispatch()
-        self._recall_at = self._executors.recall()
+        self._inbox.run_posted()
+        self._proceed()
         if self._clock.monotonic() >= self._next_tick:
             self._tick()
 
-    def _pause(self) -> float:
-        """Return how long the selector may wait without events."""
-        if self._inbox:
-            return 0.0
-        now = self._clock.monotonic()
-        times = [self._next_tick - now, self._recall_at - now]
+    def _after_other_thread(self) -> float:
+        """Continue after work that another thread ran; return the time of the next work."""
+        self._next_tick = min(self._next_tick, self._clock.monotonic() + TICK)
+        self._proceed()
+        return self._next_work()
+
+    def _proceed(self) -> None:
+        self._dispatch()
+        self._recall_at = self._executors.recall()
+        self._consumer.send_due_acks()
+
+    def _next_work(self) -> float:
+        """Return when there is something to do without an event."""
+        times = [self._next_tick, self._recall_at, self._consumer.acks_due]
         if limit := self._timeout():
-            times += [item.started + limit - now for item in self._executors.running()]
-        if self._ready and (wait := self._rate.wait(now)):
-            times.append(wait)
-        return max(0.0, min(times))
+            times += [item.started + limit for item in self._executors.running()]
+        if self._ready and (wait := self._rate.wait(now := self._clock.monotonic())):
+            times.append(now + wait)
+        return min(times)
 
     def _dispatch(self) -> None:
         touched: dict[int, Executor] = {}

@@ -1,4 +1,4 @@
-"""Values for gathers come by a subscription of their own."""
+"""The subscriptions of a worker, and when it acknowledges."""
 
 from __future__ import annotations
 
@@ -6,11 +6,13 @@ from collections.abc import Sequence
 from types import SimpleNamespace
 from typing import Any
 
+import pytest
 from msgspec import structs
 
-from agentd.worker.consumer import Consumer
+from agentd.worker.consumer import ACK_DELAY, Consumer
 from flowctl.broker.base import Broken, Delivery
 from tests.flows import delivery
+from tests.screen import StillClock
 
 
 class Subscription(SimpleNamespace):
@@ -31,6 +33,9 @@ class Subscription(SimpleNamespace):
     def nack(self, tags: Sequence[tuple[int, int]]) -> None:
         self.nacked += tags
 
+    def close(self) -> None:
+        self.acked_before_close = list(self.acked)
+
 
 class Broker:
     def __init__(self) -> None:
@@ -44,7 +49,7 @@ class Broker:
 def test_tags_and_windows_go_to_the_subscription_that_they_belong_to() -> None:
     broker: Any = Broker()
     received: list[Delivery | Broken] = []
-    consumer = Consumer(broker, "w1", received.extend, lambda *_: None)
+    consumer = Consumer(broker, "w1", StillClock(), received.extend, lambda *_: None)
     consumer.window(5, 256)
     consumer.consume({"calls"}, set())
     assert len(broker.made) == 1
@@ -65,3 +70,42 @@ def test_tags_and_windows_go_to_the_subscription_that_they_belong_to() -> None:
     assert (calls.prefetch, gathers.prefetch) == (0, 256)
     consumer.consume({"calls", "values"}, set())
     assert (calls.queues, gathers.queues) == ({"calls", "values"}, set())
+
+
+def consuming(prefetch: int, *queues: str) -> tuple[Consumer, Subscription, StillClock]:
+    broker, clock = Broker(), StillClock()
+    consumer = Consumer(broker, "w1", clock, lambda _: None, lambda *_: None)
+    consumer.consume(set(queues), set())
+    consumer.window(prefetch, 0)
+    return consumer, broker.made[0], clock
+
+
+def test_delayed_acknowledgements_leave_together_when_the_first_is_due() -> None:
+    consumer, subscription, clock = consuming(100, "calls")
+    for number in (1, 2):
+        consumer.send_due_acks()
+        consumer.ack_later([(1, number)])
+        assert subscription.acked == []
+        clock.pass_by(0.6 * ACK_DELAY)
+    assert consumer.acks_due < clock.monotonic()
+    consumer.send_due_acks()
+    assert subscription.acked == [(1, 1), (1, 2)]
+    assert consumer.acks_due == float("inf")
+
+
+@pytest.mark.parametrize(("prefetch", "queues", "held"), [(2, "a", 0), (8, "a", 2), (8, "ab", 1)])
+def test_delayed_acknowledgements_never_use_up_the_prefetch(
+    prefetch: int, queues: str, held: int
+) -> None:
+    consumer, subscription, _ = consuming(prefetch, *queues)
+    for number in range(held + 1):
+        assert subscription.acked == []
+        consumer.ack_later([(1, number)])
+    assert len(subscription.acked) == held + 1
+
+
+def test_delayed_acknowledgements_are_sent_before_closing() -> None:
+    consumer, subscription, _ = consuming(100, "calls")
+    consumer.ack_later([(1, 1)])
+    consumer.close()
+    assert subscription.acked_before_close == [(1, 1)]

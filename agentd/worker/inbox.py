@@ -1,0 +1,58 @@
+"""Work that other threads hand to the worker's main thread."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+from typing import TypeVar
+
+from flowctl.turns import Turn
+
+T = TypeVar("T")
+Work = Callable[[], None]
+
+
+class Inbox:
+    """Runs work in the order of submission, never at the same time as other code of the main thread.
+
+    `wake` ends the waiting of the main thread. `proceed` is called after work that ran in another
+    thread, and returns the time at which the main thread has something to do.
+    """
+
+    def __init__(self, wake: Callable[[], None], proceed: Callable[[], float]) -> None:
+        self._wake, self._proceed = wake, proceed
+        self._posted: deque[Work] = deque()
+        self._turn = Turn(wake)
+        self._turn.take()
+
+    def __bool__(self) -> bool:
+        """Return whether work waits for the main thread."""
+        return bool(self._posted)
+
+    def post(self, work: Work) -> None:
+        """Let the main thread run `work` soon."""
+        self._posted.append(work)
+        self._wake()
+
+    def run(self, work: Work) -> None:
+        """Run `work` in this thread if the main thread waits, which saves a wake-up; else post it.
+
+        It must not start executors: they are killed when the thread that started them ends.
+        """
+        if self._posted or not self._turn.borrow(partial(self._run_here, work)):
+            self.post(work)
+
+    def _run_here(self, work: Work) -> None:
+        work()
+        if self._turn.lasts_beyond(self._proceed()):
+            self._wake()
+
+    def wait(self, select: Callable[[], T], until: float) -> T:
+        """Return the result of `select`, which waits for events until `until`; in the main thread."""
+        return self._turn.lend(select, until)
+
+    def run_posted(self) -> None:
+        """Run the work that was posted so far; in the main thread."""
+        for _ in range(len(self._posted)):
+            self._posted.popleft()()
