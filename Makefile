@@ -54,8 +54,9 @@ test-servers: $(VENV)/.installed-dev servers  ## The tests with daemons, servers
 
 # Two runs at a time, as each waits now and then. The tests with servers wait most and take longest, so they
 # go first; `nice` gives the others the time that is left. The output of the others comes at their end.
+# Without --assume-old, make 4.3 can miss the end of `servers` and then starts its tests after the others.
 test: $(VENV)/.installed-dev servers  ## Run everything that CI runs
-	@$(MAKE) --no-print-directory --keep-going --jobs=2 test-servers test-without-servers
+	@$(MAKE) --no-print-directory --keep-going --jobs=2 --assume-old=servers test-servers test-without-servers
 
 test-without-servers:
 	@log=$$(mktemp); status=0; \
