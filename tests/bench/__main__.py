@@ -25,7 +25,8 @@ from tests.bench.tables import everything
 TITLES = {
     "goals": "Goals", "hops": "Beside others", "fairness": "Fairness, growth, canvases",
     "guarantees": "Guarantees", "alone": "flowctl alone", "api": "HTTP API", "idle": "Idle", "start": "Start",
-    "editing": "Graph editor",
+    "editing": "Graph editor", "trip": "Steps of a round trip", "payloads": "Sizes of values",
+    "unused": "Processors that nobody calls", "endurance": "Memory over millions of calls",
     "large": "Large", "backlog": "A million messages that wait", "run": "This run",
 }  # fmt: skip
 
@@ -68,6 +69,9 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--unused", type=int, default=Options.unused, help="how many processors nobody calls"
     )
+    parser.add_argument(
+        "--endurance", type=int, default=Options.endurance, help="how many calls that part sends"
+    )
     parser.add_argument("--json", type=Path, help="also write the record of the run to this file")
     for name in ("--part", "--chosen"):
         parser.add_argument(name, help=argparse.SUPPRESS)
@@ -81,7 +85,9 @@ def _measure(given: argparse.Namespace) -> int:
     if unknown:
         print(f"no such part: {', '.join(unknown)}; there are {', '.join(PARTS)}", file=sys.stderr)
         return 2
-    options = Options(given.seconds, given.rounds, given.calls, given.backlog, given.unused)
+    options = Options(
+        given.seconds, given.rounds, given.calls, given.backlog, given.unused, given.endurance
+    )
     told = run(names, options, given.json)
     tables = everything(told)
     for name, title in TITLES.items():

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from itertools import pairwise
 from typing import NamedTuple
 
 from tests.bench.figures import Figures
-from tests.bench.names import CELERY, DRAMATIQ, EMBEDDED, OURS
+from tests.bench.names import CELERY, CELERY_REDIS, DRAMATIQ, EMBEDDED, GUARANTEES, OURS
 
 Value = Callable[[Figures], float | None]
 FLAT = 10.0
@@ -96,6 +97,52 @@ def _growth(name: str, who: str) -> Value:
     return value
 
 
+def _percent(value: Value) -> Value:
+    return lambda figures: None if (found := value(figures)) is None else 100 * found
+
+
+def _against_fastest_peer(what: str) -> Value:
+    """Divide the shortest time of the other systems by that of flowctl."""
+
+    def value(figures: Figures) -> float | None:
+        peers = GUARANTEES.keys() - {OURS, EMBEDDED}
+        times = [found for peer in peers if (found := figures.get(_race(peer, what)))]
+        ours = figures.get(_race(OURS, what))
+        return min(times) / ours if times and ours else None
+
+    return value
+
+
+def series(figures: Figures, prefix: str) -> dict[int, float]:
+    """Return the figures whose names end with a size, by size."""
+    return dict(sorted((int(size), value) for size, value in figures.below(prefix).items()))
+
+
+def _steepest_payload(figures: Figures) -> float | None:
+    """The largest factor between the round trips of two successive sizes."""
+    factors = [
+        larger / smaller
+        for name in (EMBEDDED, OURS)
+        for smaller, larger in pairwise(series(figures, f"payloads/{name}/").values())
+    ]
+    return max(factors, default=None)
+
+
+def _scheduler_growth(figures: Figures) -> float | None:
+    """How much the memory grew after the first tenth of the calls, in percent."""
+    memory = list(series(figures, "endurance/schedulerd/").values())[1:]
+    return 100 * (max(memory) / memory[0] - 1) if memory else None
+
+
+def _unused(what: str) -> Value:
+    """The worse figure of both pairs, if it was measured with 1,000 processors or more."""
+    count, value = (
+        worst(*(f"unused/{name}/{figure}" for name in (EMBEDDED, OURS)))
+        for figure in ("processors", what)
+    )
+    return lambda figures: value(figures) if (count(figures) or 0) >= 1000 else None
+
+
 def _large(what: str, size: int, *asked: str) -> Value:
     return worst(
         *(f"large/{db}/{what}/{size}/{each}" for db in ("SQLite", "Postgres") for each in asked)
@@ -115,10 +162,15 @@ GOALS = (
     Goal("1c", "calls per second of one executor, compared with a Dramatiq process, results in Redis", ratio(_ONE, _race(DRAMATIQ, "one")), 3.5, False, unit="x"),
     Goal("1d", "calls per second of two executors, compared with one", ratio(_race(OURS, "two"), _ONE), 1, False, unit="x"),
     Goal("1e", "calls per second of one executor (SQLite)", of(_race(EMBEDDED, "one")), 3000, False, unit="calls/s"),
+    Goal("1f", "calls per second of one executor, compared with a program that only receives, records and acknowledges", _percent(ratio(_ONE, _race(OURS, "bare"))), 70, False, unit="%"),
     Goal("2a", "two-stage flows per second, compared with Dramatiq, results in Redis", ratio(_race(OURS, "flows"), _race(DRAMATIQ, "flows")), 3.5, False, unit="x"),
     Goal("2b", "two-stage flows per second, compared with Celery, results in Postgres", ratio(_race(OURS, "flows"), _race(CELERY, "flows")), 25, False, unit="x"),
-    Goal("3a", "time from calling an idle worker to the result, median", of(_race(OURS, "p50")), 4, unit="ms"),
-    Goal("3b", "time from calling an idle worker to the result, 99th percentile", of(_race(OURS, "p99")), 12, unit="ms"),
+    Goal("3a", "time from calling an idle worker to the result, median", of(_race(OURS, "p50")), 2, unit="ms"),
+    Goal("3b", "time from calling an idle worker to the result, 99th percentile", of(_race(OURS, "p99")), 4, unit="ms"),
+    Goal("3c", "speed of this round trip, compared with Celery, results in Redis", ratio(_race(CELERY_REDIS, "p50"), _race(OURS, "p50")), 1, False, unit="x"),
+    Goal("3d", "time from calling an idle worker to the result, median (SQLite)", of(_race(EMBEDDED, "p50")), 1.3, unit="ms"),
+    Goal("3e", "speed of this round trip (SQLite), compared with Dramatiq, results in Redis", ratio(_race(DRAMATIQ, "p50"), _race(EMBEDDED, "p50")), 1, False, unit="x"),
+    Goal("3f", "time of a round trip with a value of ten times the size, from 1 kB to 10 MB, the steepest step", _steepest_payload, 10, unit="x"),
     Goal("4a", "messages per second sent from Python and confirmed by the broker", of(_race(OURS, "sends, Python")), 5000, False, unit="messages/s"),
     Goal("4b", "messages per second sent by `flowctl send --each`, with its start", of(_race(OURS, "sends, shell")), 3000, False, unit="messages/s"),
     Goal("5", "240 calls of 1 ms to 2 s on four workers: total time, compared with the ideal", of(_race(OURS, "makespan")), 1.15, unit="x"),
@@ -131,6 +183,10 @@ GOALS = (
     Goal("7c", "CPU use of an idle schedulerd, of one core", worst(*(f"idle/{n}/schedulerd, % of a cpu" for n in (EMBEDDED, OURS))), 0.5, unit="%"),
     Goal("7d", "memory of an idle worker, agentd or schedulerd, the largest", worst(*(f"idle/{n}/{who}, MB" for n in (EMBEDDED, OURS) for who in ("worker", "agentd", "schedulerd"))), 45, unit="MB"),
     Goal("7e", "time from entering `flowctl scale price=+1` to the first call of the new executor", worst(_race(OURS, "grown"), _race(EMBEDDED, "grown")), 0.5, unit="s"),
+    Goal("7f", "memory of an agent with 1,000 processors that nobody calls (`idle_after`)", _unused("MB"), 1000, unit="MB"),
+    Goal("7g", "CPU use of this agent, of one core", _unused("% of a cpu"), 2, unit="%"),
+    Goal("7h", "time from the first call of such a processor to its result", _unused("first call, ms"), 150, unit="ms"),
+    Goal("7i", "additional memory of schedulerd after the first tenth of 5,000,000 calls", _scheduler_growth, FLAT, unit="%"),
     Goal("8a", "run time of `flowctl ls`, compared with starting Python", of("startup/commands/ls, times bare Python"), 12, unit="x"),
     Goal("8b", "run time of `flowctl --help`, compared with starting Python", of("startup/commands/--help, times bare Python"), 12, unit="x"),
     Goal("8c", "run time of a completion in the shell, compared with starting Python", of("startup/commands/completion, times bare Python"), 12, unit="x"),
@@ -152,6 +208,8 @@ GOALS = (
     Goal("10e", "additional memory of RabbitMQ with 1,000,000 waiting messages", _growth(OURS, "RabbitMQ"), FLAT, unit="%"),
     Goal("11a", "canvas of 1,000 parallel calls: speed, compared with Celery's chord", ratio(_race(CELERY, "wide"), _race(OURS, "wide")), 1, False, unit="x"),
     Goal("11b", "canvas of 100 successive calls: speed, compared with Celery's chain", ratio(_race(CELERY, "deep"), _race(OURS, "deep")), 1, False, unit="x"),
+    Goal("11c", "time of a canvas of 100 successive calls", of(_race(OURS, "deep")), 0.5, unit="s"),
+    Goal("11d", "speed of this canvas, compared with the fastest other system", _against_fastest_peer("deep"), 1, False, unit="x"),
     Goal("12a", "additional time of a call if its function runs in a container", of("containers/call/more, %"), 10, unit="%"),
     Goal("12b", "time for `flowctl scale NAME=2 --wait` of a processor in a container, local image", of("containers/scale, s/container"), 1, unit="s"),
 )  # fmt: skip

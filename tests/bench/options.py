@@ -17,5 +17,7 @@ class Options:
     """The largest history of calls that a database is filled with."""
     backlog: int = 1_000_000
     """How many messages wait."""
-    unused: int = 200
+    unused: int = 1_000
     """How many processors nobody calls."""
+    endurance: int = 5_000_000
+    """How many calls pass while the memory of the daemons is watched."""

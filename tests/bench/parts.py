@@ -12,9 +12,11 @@ from tests.bench import (
     codestats,
     containers,
     editing,
+    endurance,
     hops,
     idle,
     large,
+    payloads,
     planner,
     recording,
     startup,
@@ -44,6 +46,9 @@ PARTS = {
     "startup": Part(startup.measure, "commands; from `up` to the first result"),
     "idle": Part(idle.measure, "what it costs when nothing happens"),
     "race": Part(course.measure, "flowctl beside other systems", limit=3600.0),
+    "trip": Part(trip.measure, "the steps of a round trip to an idle worker"),
+    "payloads": Part(payloads.measure, "round trips with large values"),
+    "unused": Part(unused.measure, "processors that nobody calls", limit=3600.0),
     "api": Part(api.measure, "the HTTP API beside the Python client"),
     "containers": Part(containers.measure, "functions in containers beside the same on the host"),
     "codestats": Part(codestats.measure, "the demo against multiprocessing.Pool"),
@@ -52,8 +57,9 @@ PARTS = {
     "large": Part(large.measure, "many processors, agents and calls", limit=3600.0),
     "backlog": Part(backlog.measure, "a million messages that wait", limit=1800.0),
     "recording": Part(recording.measure, "what the databases take", by_default=False),
-    "trip": Part(trip.measure, "the steps of a round trip to an idle worker", by_default=False),
-    "unused": Part(unused.measure, "processors that nobody calls", limit=3600.0, by_default=False),
+    "endurance": Part(
+        endurance.measure, "memory over millions of calls", limit=7200.0, by_default=False
+    ),
     "hop-embedded": Part(_hops("embedded"), "one hop by its own records", by_default=False),
     "hop-servers": Part(_hops("servers"), "the same on servers", by_default=False),
 }

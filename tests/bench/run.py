@@ -27,6 +27,7 @@ QUIET = 3.0
 """Seconds before each part in which nothing of ours runs: what is busy then is others."""
 GRACE = 90.0
 """Seconds for a part to put everything away after it was told to end."""
+_BY_PART = ("parts", "figures", "failures")
 
 
 def run(names: Sequence[str], options: Options, record: Path | None) -> dict[str, Any]:
@@ -38,9 +39,12 @@ def run(names: Sequence[str], options: Options, record: Path | None) -> dict[str
     began = time.monotonic()
     told = _new_record(options)
     own: dict[str, str] = {}
-    if record and record.exists() and any(PARTS[name].by_default for name in PARTS.keys() - names):
-        own = {"date": told["date"], "machine": told["machine"]}
-        told = _without(json.loads(record.read_text()), names)
+    if record and record.exists():
+        earlier = _without(json.loads(record.read_text()), names)
+        if any(PARTS[name].by_default for name in PARTS.keys() - names):
+            own, told = {"date": told["date"], "machine": told["machine"]}, earlier
+        else:  # parts that only run when they are named stay on record
+            told |= {kind: earlier[kind] for kind in _BY_PART}
     for number, name in enumerate(names, 1):
         _say(began, f"{name} ({number} of {len(names)}): {PARTS[name].about}")
         busy, since = psutil.cpu_percent(QUIET), time.monotonic()
@@ -70,7 +74,7 @@ def _new_record(options: Options) -> dict[str, Any]:
 
 def _without(told: dict[str, Any], names: Sequence[str]) -> dict[str, Any]:
     """Return a record without what it tells of these parts."""
-    for kind in ("parts", "figures", "failures"):
+    for kind in _BY_PART:
         told[kind] = {
             key: value for key, value in told[kind].items() if key.partition("/")[0] not in names
         }

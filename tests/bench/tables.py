@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from tabulate import tabulate
 
 from tests.bench.figures import Figures, shown
-from tests.bench.goals import Verdict, verdicts
+from tests.bench.goals import Verdict, series, verdicts
 from tests.bench.names import (
     BARE_DRAMATIQ,
     CAREFUL_CELERY,
@@ -31,7 +31,24 @@ LAP = (
     ("calls/s, 1 process", "one"), ("calls/s, 2 processes", "two"), ("two-stage flows/s", "flows"),
     ("round trip, median, ms", "p50"), ("round trip, 99th percentile, ms", "p99"),
 )  # fmt: skip
-MAIN = ("1a", "1b", "1c", "1e", "3a", "5", "6d", "7a", "7e", "8a", "8d", "9a", "9d", "10b")
+MAIN = (
+    "1a",
+    "1b",
+    "1c",
+    "1e",
+    "3a",
+    "3c",
+    "5",
+    "6d",
+    "7a",
+    "7e",
+    "8a",
+    "8d",
+    "9a",
+    "9d",
+    "10b",
+    "11c",
+)
 UNKNOWN = "-"
 NOISE = 10.0
 """Percent of all cpus that others may use before the figures are to be doubted."""
@@ -78,12 +95,16 @@ def everything(told: dict[str, Any]) -> dict[str, str]:
         "fairness": racers(figures, FAIR),
         "guarantees": guarantees(figures),
         "alone": alone(figures),
+        "trip": by_pair(figures, "trip", "median of 400 round trips"),
+        "payloads": payloads(figures),
+        "unused": by_pair(figures, "unused", "agent with all its processes"),
+        "endurance": endurance(figures),
         "api": api(figures),
         "idle": idle(figures),
         "start": start(figures),
         "editing": editing(figures),
         "large": large(figures),
-        "backlog": backlog(figures),
+        "backlog": by_pair(figures, "backlog", "what is measured", _backlog_text),
     }
 
 
@@ -148,6 +169,7 @@ def alone(figures: Figures) -> str:
     """What only flowctl is asked."""
     asked = [
         ("calls/s with `track: all`", "one"),
+        ("messages/s of a program that only receives, records and acknowledges", "bare"),
         ("calls/s with `track: errors`", "track errors"),
         ("calls/s with `track: none`", "track none"),
         ("joined pairs/s, two workers", "pairs"),
@@ -273,21 +295,29 @@ def _grown(figures: Figures, what: str) -> str:
     return _table(rows, ["duration", *titles])
 
 
-def backlog(figures: Figures) -> str:
-    """What a million messages do."""
-    asked = list(
-        dict.fromkeys(
-            what for name in (EMBEDDED, OURS) for what in figures.below(f"backlog/{name}/")
-        )
-    )
+def by_pair(figures: Figures, part: str, title: str, label: Callable[[str], str] = str) -> str:
+    """All figures of a part, for both pairs of broker and database."""
+    names = (EMBEDDED, OURS)
+    asked = dict.fromkeys(what for name in names for what in figures.below(f"{part}/{name}/"))
     rows = [
-        [
-            _backlog_text(what),
-            *(_cell(figures, f"backlog/{name}/{what}") for name in (EMBEDDED, OURS)),
-        ]
+        [label(what), *(_cell(figures, f"{part}/{name}/{what}") for name in names)]
         for what in asked
     ]
-    return _table(rows, ["what is measured", "SQLite", "RabbitMQ + Postgres"])
+    return _table(rows, [title, "SQLite", "RabbitMQ + Postgres"])
+
+
+def payloads(figures: Figures) -> str:
+    """Round trips by the size of the value."""
+    return by_pair(figures, "payloads", "round trip, ms", lambda size: f"{int(size):,} bytes")
+
+
+def endurance(figures: Figures) -> str:
+    """The memory of the daemons by the number of calls so far."""
+    rows = [
+        [f"{calls:,}", shown(memory), _cell(figures, f"endurance/worker/{calls}")]
+        for calls, memory in series(figures, "endurance/schedulerd/").items()
+    ]
+    return _table(rows, ["calls", "resident memory of schedulerd, MB", "of the worker, MB"])
 
 
 def _backlog_text(figure: str) -> str:

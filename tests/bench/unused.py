@@ -26,7 +26,7 @@ from tests.cluster import Cluster, until
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 
-PORTION = 10
+PORTION = 100
 FIRST_CALLS = 15
 
 
@@ -38,6 +38,7 @@ def measure(home: Path, notes: Notes, options: Options) -> None:
             with cluster.control() as control:
                 for first in range(0, options.unused, PORTION):
                     _add(cluster, control, first, min(PORTION, options.unused - first))
+                notes.keep(f"{name}/processors", options.unused)
                 notes.take(name, lambda cluster=cluster: _cost(cluster))
                 notes.take(name, lambda control=control: _first_calls(control))
 
@@ -57,10 +58,7 @@ def _started(stack: ExitStack, home: Path, name: str, slots: int) -> Cluster:
 
 
 def _add(cluster: Cluster, control: Control, first: int, count: int) -> None:
-    """Apply a network of so many processors, and wait until none of them has a process.
-
-    If hundreds of workers start at once, the agent is too late with its heartbeats.
-    """
+    """Apply a network of so many processors, and wait until none of them has a process."""
     network = f"unused{first}"
     source = {"code": "def f(x): return x"}
     processor = {"source": source, "sockets": {"f": "f"}, "idle_after": "1s"}

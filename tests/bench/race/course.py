@@ -39,7 +39,7 @@ from tests.servers.rabbitmq import RabbitServer
 from tests.servers.redis import RedisServer
 
 Acts = Mapping[str, Callable[[], Found]]
-TRIPS = 200
+TRIPS = 500
 NAPS = 240
 """Calls for fairness: about a minute of work for four, so that the last long one does not decide."""
 WIDE, DEEP = 1000, 100
@@ -174,6 +174,8 @@ def hops(course: Course) -> None:
             "flows": partial(system.flows, count // 2),
         }
         turn(course, name, ("one", "two", "stages"), acts)
+        if name == OURS:
+            course.notes.take(f"{name}/bare", partial(system.bare_rate, 2 * count))
     for name, peer in course.peers.items():
         if name != CAREFUL_CELERY:
             count = course.count(peer.pace)

@@ -17,6 +17,7 @@ from flowctl.model.ids import CallId, RunId, new_id
 from flowctl.model.messages import Message, Outgoing
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
+from tests.bench.race import bare
 from tests.bench.race.marks import WIDE, Marks, Nap, flows, joined, rate
 from tests.cluster import Cluster, until
 
@@ -58,7 +59,7 @@ def recipe(marks: Path) -> str:
         _processor(marks, "burn1", "{burn: burn}"),
         _processor(marks, "burn2", "{burn: burn}", cpus=2),
         _processor(marks, "grow", "{nap: nap}"),
-        _processor(marks, "sent", "{python: mark, shell: mark}"),
+        _processor(marks, "sent", "{python: mark, shell: mark, bare: mark}"),
     ]
     return f"version: 1\nnetwork: {NETWORK}\nprocessors:{''.join(made)}\n{_PLUGS}"
 
@@ -104,6 +105,12 @@ class FlowSystem:
     def rate(self, processor: str, count: int) -> float:
         """Return no-op calls a second of one processor, all queued before the first runs."""
         return self._counted(processor, [f"{NETWORK}.{processor}.mark"], b"1", count)
+
+    def bare_rate(self, count: int) -> float:
+        """Return the same for a program that only receives, records and acknowledges."""
+        queue, settings = f"{NETWORK}.sent.bare", self.control.settings
+        self.publish(queue, [b"1"] * count)
+        return bare.rate(settings.broker, settings.state, queue, count)
 
     def flows(self, count: int) -> float:
         """Return two-stage flows a second of one worker, each proved to have run both stages."""

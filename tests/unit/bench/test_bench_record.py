@@ -39,3 +39,14 @@ def test_only_the_figures_of_a_busy_time_are_in_doubt():
     assert "`api` on today; this machine.\nOther programs used 80 % of the CPU time, so" in summary(
         told
     )
+
+
+def test_a_whole_run_keeps_the_parts_that_it_does_not_measure(tmp_path, monkeypatch):
+    record = tmp_path / "speed.json"
+    monkeypatch.setattr(bench, "QUIET", 0.0)
+    monkeypatch.setattr(bench, "measured", lambda name, _options: Figures({f"{name}/x": 1.0}, {}))
+    monkeypatch.setattr(bench, "PARTS", {name: bench.PARTS[name] for name in ("idle", "endurance")})
+    for names in (["idle"], ["endurance"], ["idle"]):
+        told = bench.run(names, Options(), record)
+    assert told["figures"] == {"idle/x": 1.0, "endurance/x": 1.0}
+    assert "Measured separately: `endurance`" in summary(told)

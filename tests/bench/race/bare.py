@@ -1,0 +1,51 @@
+"""The limit of broker and database: a program that does only what a durable hop cannot do without."""
+
+from __future__ import annotations
+
+import time
+from contextlib import closing
+
+import pika
+import psycopg2
+
+from tests.bench.race.marks import WARM
+
+PREFETCH, BATCH = 1024, 256
+"""As in a worker with short calls."""
+_RECORD = """
+WITH delivered AS (SELECT unnest(%(ids)s::text[]) AS id), calls AS (
+    INSERT INTO call (id, run_id, parent, network, processor, socket, plug, argument, status, attempt,
+        worker, agent, at, outputs, error, output, size)
+    SELECT id, id, '', 'bare', 'bare', 'bare.f', '', '', 'finished', 1, 'w', 'a', %(at)s, 0, '', '', 1
+    FROM delivered)
+INSERT INTO result (call_id, content_type, body) SELECT id, 'application/json', '1' FROM delivered
+"""
+
+
+def rate(broker: str, state: str, queue: str, count: int) -> float:
+    """Return how many waiting messages a second can be received, recorded and then acknowledged.
+
+    It writes into the tables of flowctl, and runs no function.
+    """
+    with (
+        closing(psycopg2.connect(state)) as database,
+        closing(pika.BlockingConnection(pika.URLParameters(broker))) as connection,
+    ):
+        database.autocommit = True
+        channel, cursor = connection.channel(), database.cursor()
+        channel.basic_qos(prefetch_count=PREFETCH)
+        ids: list[str] = []
+        commits: list[tuple[int, float]] = []
+        for number, (method, properties, _) in enumerate(channel.consume(queue), 1):
+            ids.append(properties.message_id)
+            if len(ids) == BATCH or number == count:
+                cursor.execute(
+                    _RECORD, {"ids": f"{{{','.join(ids)}}}", "at": time.time_ns() // 1000}
+                )
+                channel.basic_ack(method.delivery_tag, multiple=True)
+                commits.append((number, time.perf_counter()))
+                ids.clear()
+            if number == count:
+                break
+    first, began = commits[int(len(commits) * WARM)]
+    return (count - first) / (commits[-1][1] - began)
