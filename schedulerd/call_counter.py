@@ -83,7 +83,7 @@ class CallCounter:
         store = self._control.store
         if (revision := store.revision()) == self._revision:
             return
-        present = {(each.network, each.name) for each in store.flows.processors()}
+        present = {(processor.network, processor.name) for processor in store.flows.processors()}
         if removed := self._totals.keys() - present:
             with suppress(StateDenied):  # accounts of earlier versions may not delete them
                 store.call_totals.forget(self._totals, removed)

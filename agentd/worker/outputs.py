@@ -113,7 +113,7 @@ class Outputs:
         elif found.back:
             self._trouble(str(error))
         with self._lock:
-            self._wait(batch, [each for _, each in found.back])
+            self._wait(batch, [output for _, output in found.back])
         self._settle(found)
 
     def _wait(self, batch: Batch, messages: Iterable[Outgoing]) -> None:
@@ -131,7 +131,7 @@ class Outputs:
             some = [
                 backlog.waiting.popleft() for _ in range(min(backlog.offer, len(backlog.waiting)))
             ]
-        future = self._broker.publish_soon([each for _, each in some])
+        future = self._broker.publish_soon([output for _, output in some])
         future.add_done_callback(partial(self._on_published, backlog, some))
 
     def _on_published(
@@ -161,7 +161,7 @@ class Outputs:
             _later(backlog.pause if found.back else 0.0, partial(self._publish_next, backlog))
 
     def _settle(self, found: _PublishResult) -> None:
-        lost = {each.message.id for _, each in found.lost}
+        lost = {output.message.id for _, output in found.lost}
         for batch in {batch for batch, _ in found.lost}:
             batch.outgoing = [
                 message for message in batch.outgoing if message.message.id not in lost

@@ -71,7 +71,7 @@ def _collect(
         answers += [
             decoding.decode(text, answer) for text in control.store.log_requests.take(request)
         ]
-        if set(agents) <= {each.agent for each in answers}:
+        if set(agents) <= {received.agent for received in answers}:
             break
         pause.wait(_PAUSE)
     return answers

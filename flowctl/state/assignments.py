@@ -28,10 +28,10 @@ from flowctl.state.tables import (
 
 def assignments(database: Database, deployments: Sequence[Deployment]) -> list[Assignment]:
     """Return the assignment of each of these deployments."""
-    ordered = sorted(deployments, key=lambda each: each.network)
+    ordered = sorted(deployments, key=lambda deployment: deployment.network)
     return [
         assignment
-        for network, group in groupby(ordered, key=lambda each: each.network)
+        for network, group in groupby(ordered, key=lambda deployment: deployment.network)
         for assignment in _of_network(database, network, list(group))
     ]
 

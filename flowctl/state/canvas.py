@@ -101,7 +101,9 @@ class Canvases(CommitRepository, Outbox):
         begun = self._begin([outcome.launch for outcome in batch if outcome.launch])
         is_new = [outcome.launch is None or outcome.launch.canvas.id in begun for outcome in batch]
         told, won = self._commit(list(compress(batch, is_new)), sent)
-        won |= self._sent_before([each for each, new in zip(batch, is_new, strict=True) if not new])
+        won |= self._sent_before(
+            [outcome for outcome, new in zip(batch, is_new, strict=True) if not new]
+        )
         turn = CanvasChanges(self.database.clock.now())
         launches = [outcome.launch for outcome in told if outcome.launch]
         for launch in launches:
@@ -157,25 +159,25 @@ class Canvases(CommitRepository, Outbox):
             if outcome.pointer and (pointer := read_pointer(outcome.pointer)) is not None
         ]
         found = self._locked({pointer.canvas for pointer, _ in steps})
-        for pointer, each in steps:
+        for pointer, step in steps:
             if pointer.canvas in found:
                 canvas, is_failed = found[pointer.canvas]
-                self._advance(turn, canvas, pointer, each, is_failed=is_failed)
+                self._advance(turn, canvas, pointer, step, is_failed=is_failed)
 
     def _advance(
         self,
         turn: CanvasChanges,
         canvas: Canvas,
         pointer: Pointer,
-        each: Finished,
+        step: Finished,
         *,
         is_failed: bool,
     ) -> None:
-        call, program = each.call, canvas.program
+        call, program = step.call, canvas.program
         if call.status is CallStatus.FINISHED:
             if is_failed:
                 self._clear_failures(canvas, [pointer.path])
-            value = Value(each.result or b"null", each.content_type)
+            value = Value(step.result or b"null", step.content_type)
             turn.follow(canvas, complete_child(program, pointer.path, value), call.id)
         elif call.status in (CallStatus.FAILED, CallStatus.CANCELLED) and call.failure:
             # A cancelled step fails its canvas; a canvas that was cancelled as a whole is already deleted.

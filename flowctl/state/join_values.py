@@ -87,7 +87,7 @@ def write(
     needed any more: new ones never become rows. `moved` are calls whose values were already moved.
     """
     used = {call for values in fired.values() for call, _ in values} | spent
-    stored = [each for call, each in fresh.items() if call not in spent]
+    stored = [arrival for call, arrival in fresh.items() if call not in spent]
     take(database, sorted(spent - fresh.keys()))
     rows = [structs.asdict(arrival.slot) | {"call_id": arrival.call.id} for arrival in stored]
     insert_many(database, SlotRow, rows)
@@ -100,7 +100,8 @@ def write(
     insert_many(database, FiringRow, rows)
     now = database.clock.now()
     calls = [
-        _waiting_record(each.call, fired[id_], id_ in used, now) for id_, each in fresh.items()
+        _waiting_record(arrival.call, fired[id_], id_ in used, now)
+        for id_, arrival in fresh.items()
     ]
     upsert(database, "call", COLUMNS, [call_row(database, call) for call in calls], BEGINNING)
     close(database, sorted(used - fresh.keys() - set(moved)))

@@ -79,7 +79,7 @@ def _join(database: Database, fresh: Mapping[CallId, Arrival]) -> dict[CallId, l
     """Store new values and run the calls that they complete; return the input of each, if any."""
     waiting = _waiting(database, fresh.values())
     spent: set[str] = set()
-    fired = {call: _complete(each, waiting, spent) for call, each in fresh.items()}
+    fired = {call: _complete(arrival, waiting, spent) for call, arrival in fresh.items()}
     write(database, fresh, fired, spent)
     return fired
 
