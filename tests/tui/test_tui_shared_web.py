@@ -58,13 +58,29 @@ async def logged_in(base: str, **given: str) -> AsyncIterator[aiohttp.ClientSess
         yield session
 
 
+class Window:
+    """A WebSocket that is read all the time, as in a browser: only then are pings answered."""
+
+    def __init__(self, line: aiohttp.ClientWebSocketResponse) -> None:
+        self.send_json = line.send_json
+        self._messages: asyncio.Queue[aiohttp.WSMessage] = asyncio.Queue()
+        self.reading = asyncio.create_task(self._read(line))
+
+    async def _read(self, line: aiohttp.ClientWebSocketResponse) -> None:
+        while not line.closed:
+            self._messages.put_nowait(await line.receive())
+
+    async def receive(self, timeout: float) -> aiohttp.WSMessage:
+        return await asyncio.wait_for(self._messages.get(), timeout)
+
+
 @contextlib.asynccontextmanager
-async def window(
-    session: aiohttp.ClientSession, base: str
-) -> AsyncIterator[aiohttp.ClientWebSocketResponse]:
+async def window(session: aiohttp.ClientSession, base: str) -> AsyncIterator[Window]:
     headers = {"Origin": base}
     async with session.ws_connect(f"{base}/ws?width=100&height=30", headers=headers) as line:
-        yield line
+        opened = Window(line)
+        yield opened
+    await opened.reading
 
 
 def test_only_a_token_opens_a_cockpit(two: Home) -> None:
@@ -136,8 +152,7 @@ def test_a_deleted_token_ends_its_windows(two: Home) -> None:
             await read_until(gone, "shop")
             await read_until(kept, "shop")
             tokens.delete(two.control, "ana")
-            while not gone.closed:
-                await gone.receive(timeout=PATIENCE)
+            await asyncio.wait_for(asyncio.shield(gone.reading), PATIENCE)
             assert 'action="/login"' in await (await one.get(base)).text()
             await kept.send_json(["stdin", "5"])
             await read_until(kept, "mail")
