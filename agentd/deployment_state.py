@@ -98,7 +98,6 @@ class DeploymentState:
     idle: str = ""
     """What its last worker served, if that ended because it had no calls: see `idle_deployments`."""
     recorded_idle: str = ""
-    followed: Assignment | None = None
     watched: frozenset[str] = frozenset()
     finished: bool = False
     reported: tuple[DeploymentStatus, str] | None = None

@@ -40,9 +40,6 @@ def end_idle(state: DeploymentState) -> None:
 
 def follow_idle(state: DeploymentState) -> Iterator[Command]:
     """Yield what changes for an idle deployment, and for one that is idle no longer."""
-    if state.idle == state.recorded_idle and state.wanted is state.followed and not state.removed:
-        return  # as for a thousand deployments at each event
-    state.followed = state.wanted
     if state.idle and not _may_be_idle(state):
         state.idle = ""
     if state.idle != state.recorded_idle and state.recorded_worker:
@@ -52,6 +49,13 @@ def follow_idle(state: DeploymentState) -> Iterator[Command]:
     if queues != state.watched:
         state.watched = queues
         yield WatchQueues(state.key, queues)
+
+
+def rests(state: DeploymentState, now: float) -> bool:
+    """Return whether it is idle and ready for a message, so that time alone changes nothing."""
+    is_built = state.environment is not None and state.environment_version == state.version
+    is_pending = state.worker or state.building or state.error or now < state.retry_at
+    return bool(state.idle) and is_built and not is_pending
 
 
 def _may_be_idle(state: DeploymentState) -> bool:

@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from functools import singledispatchmethod
 
+from agentd.activities import activities
 from agentd.daemon_actions import Command, Exit, ReportAgent, ReportDeployment, ReportWorker
 from agentd.deployment_state import (
     DeploymentState,
@@ -24,7 +25,7 @@ from agentd.deployment_state import (
     update_worker,
 )
 from agentd.deployment_status import describe
-from agentd.idle_deployments import as_idle, end_idle, follow_idle
+from agentd.idle_deployments import as_idle, end_idle, follow_idle, rests
 from agentd.inputs import (
     UNKNOWN_VERSION,
     Adopted,
@@ -45,11 +46,9 @@ from agentd.inputs import (
     WorkerGone,
     WorkerReport,
 )
-from flowctl.formatting import plural
 from flowctl.model.reports import WorkerBeat
 from flowctl.model.states import (
     HALTED,
-    SERVING,
     AgentStatus,
     DeploymentStatus,
     Desired,
@@ -102,15 +101,22 @@ class Machine:
         self._exit_requested = False
         self._exit_sent = False
         self._described: list[tuple[DeploymentState, tuple[DeploymentStatus, str]]] = []
-        """The known deployments with status and reason, as of the last input."""
+        """The known deployments with status and reason as of the last input, except resting ones."""
+        self._resting: dict[Key, DeploymentStatus] = {}
+        """Idle deployments that only an input about them can change: there may be thousands."""
 
     def handle(self, event: Input, now: float) -> list[Command]:
         """Process an input and return the commands that follow."""
+        if isinstance(event, AssignmentsRead | StopRequested):
+            self._resting.clear()
+        elif not isinstance(event, Tick | DatabaseUnavailable):
+            self._resting.pop(event.key, None)
         self._handle(event, now)
         commands: list[Command] = []
+        active = self._active()
         # Many new processes at once would delay the heartbeats, and the scheduler take this agent for lost.
-        room = self._max_launching - sum(it.is_launching for it in self.deployments.values())
-        for state in list(self.deployments.values()):
+        room = self._max_launching - sum(state.is_launching for state in active)
+        for state in active:
             version, had_worker = state.running_version, state.worker is not None
             commands += follow_idle(state)
             commands += decide(
@@ -123,13 +129,20 @@ class Machine:
                 del self.deployments[state.key]
         self._described = [
             (state, describe(state, ending=self.ending))
-            for state in self.deployments.values()
+            for state in self._active()
             if state.wanted or state.worker
         ]
         commands += self._report()
+        self._resting |= {
+            state.key: seen[0] for state, seen in self._described if rests(state, now)
+        }
+        self._described = [entry for entry in self._described if entry[0].key not in self._resting]
         commands += self._report_status(now)
         commands += self._exit()
         return commands
+
+    def _active(self) -> list[DeploymentState]:
+        return [state for key, state in self.deployments.items() if key not in self._resting]
 
     @singledispatchmethod
     def _handle(self, event: Input, now: float) -> None:
@@ -140,10 +153,10 @@ class Machine:
         blind = event.blind or self._ticked_at is None
         passed = 0.0 if blind else min(now - (self._ticked_at or now), MAX_TICK)
         self._ticked_at = now
-        for key, state in self.deployments.items():
+        for state in self._active():
             report = event.reports.get(state.worker.name) if state.worker else None
             if update_worker(state, report, passed, now, self._timeouts.stable_after):
-                self._changed.add(key)
+                self._changed.add(state.key)
 
     @_handle.register
     def _assignments_read(self, event: AssignmentsRead, now: float) -> None:
@@ -350,14 +363,7 @@ class Machine:
     @property
     def sentence(self) -> str:
         """A summary of what this agent does, for all users: it names no object of a network."""
-        statuses = self._statuses()
-        idle = sum(bool(state.idle) and status in SERVING for state, status in statuses)
-        serving = [state for state, status in statuses if status in SERVING and not state.idle]
-        parts = [_summarize_serving(serving)] if serving else []
-        parts += [f"{plural(idle, 'deployment')} idle"] if idle else []
-        for status, activity in _ACTIVITIES.items():
-            count = sum(present is status for _, present in statuses)
-            parts += [f"{activity} {plural(count, 'deployment')}"] if count else []
+        parts = activities(self._statuses(), self._resting.values())
         nothing = "no deployments" if self.has_assignments else "reads its deployments"
         text = "; ".join(parts) or nothing
         text = f"shutting down: {text}" if self.ending else text
@@ -372,27 +378,9 @@ class Machine:
         return [(state, status) for state, (status, _) in self._described]
 
 
-_ACTIVITIES = {
-    DeploymentStatus.BUILDING: "building",
-    DeploymentStatus.STARTING: "starting",
-    DeploymentStatus.STOPPING: "stopping",
-    DeploymentStatus.PAUSED: "paused:",
-    DeploymentStatus.ERROR: "failed:",
-}
-
-
 def _worker_status(worker: WorkerProcess | None) -> WorkerStatus:
     if worker is None:
         return WorkerStatus.FAILED
     if worker.drain_by:
         return WorkerStatus.DRAINING
     return worker.report.status if worker.report else WorkerStatus.STARTING
-
-
-def _summarize_serving(deployments: list[DeploymentState]) -> str:
-    concurrency = sum(
-        state.worker.report.executors
-        for state in deployments
-        if state.worker and state.worker.report
-    )
-    return f"{plural(len(deployments), 'worker')} running, concurrency {concurrency}"

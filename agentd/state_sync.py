@@ -51,6 +51,7 @@ _log = logging.getLogger(__name__)
 POLL, REST = 0.15, 1.0
 """Seconds between reads of the revision: without and with change notifications."""
 REREAD_INTERVAL = 10.0
+"""Seconds between reads of unchanged assignments, for each hundred of them."""
 READ_PAUSE_FACTOR = 4.0
 """Pause after reading the assignments, as a multiple of the time it took: all agents read at once.
 
@@ -98,6 +99,7 @@ class StateSync(threading.Thread):
         self._read_after = (0.0, 0.0)
         """Earliest times of the next read and of the one after it."""
         self._listed_at = 0.0
+        self._reread_after = REREAD_INTERVAL
         self._requested = Desired.RUNNING
 
     def send(self, update: Update) -> None:
@@ -213,16 +215,14 @@ class StateSync(threading.Thread):
             return
         self._changed.clear()  # before the read: a later change needs another one
         self._looked_at, revision = now, control.store.revision()
-        if (
-            not self._outage
-            and revision == self._revision
-            and now < self._listed_at + REREAD_INTERVAL
-        ):
+        is_recent = self._listed_at and now < self._listed_at + self._reread_after
+        if not self._outage and revision == self._revision and is_recent:
             return
         assignments = tuple(control.store.fleet.assignments(self._description.name))
         self._requested = _requested(control, self._description.name)
         self._set_requests(control.store.log_requests.live(self._clock.now()))
         self._revision, self._listed_at, self._outage = revision, now, ""
+        self._reread_after = REREAD_INTERVAL * max(1.0, len(assignments) / 100)
         self._inbox.put(AssignmentsRead(assignments, self._requested))
         ended = self._clock.monotonic()
         rested_at = self._read_after[1]

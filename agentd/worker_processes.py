@@ -189,6 +189,8 @@ class WorkerProcesses:
 
     def _spawn(self, command: StartWorker, arguments: list[str]) -> int:
         log = self._log_path(command.name)
+        if command.assignment.processor.spec.idle_after and not command.restarts:
+            self._prepare(command.key)  # hosts may have thousands of these
         if self._preloaded and command.key in self._idle:
             self._idle.remove(command.key)  # if it crashes, its successor is our child: we see why
             if pid := self._preloaded.fork(arguments, log):

@@ -261,7 +261,10 @@ class RabbitSubscription:
         if self.closed:
             return
         self._loop.later(CALM, self._tick)
-        for flow in self._flows.by_queue.values():
+        flows = self._flows.by_queue.values()
+        if not (self._short or self._intake.unsettled or any(flow.active for flow in flows)):
+            return  # agents watch thousands of empty queues
+        for flow in flows:
             flow.active = self._intake.per_queue[flow.queue] > 0
         self._share_out()
 

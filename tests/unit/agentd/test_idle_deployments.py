@@ -154,3 +154,15 @@ def test_an_agent_that_stops_its_workers_ends_with_idle_deployments() -> None:
     words = play.stops()
     assert "leave, all stopped" in words
     assert f"record {PARSE} in use" not in words, "the next agent starts no worker for it"
+
+
+def test_time_costs_nothing_for_an_idle_deployment(monkeypatch) -> None:
+    play = Playbook()
+    idle(play, rarely_called())
+    decided: list[object] = []
+    monkeypatch.setattr(
+        "agentd.machine.decide", lambda state, *_, **__: decided.append(state) or []
+    )
+    play.waits(60)
+    assert decided == []
+    assert play.machine.sentence == "1 deployment idle"
