@@ -11,6 +11,7 @@ from flowctl.cli import exit_codes
 from flowctl.cli.completion import complete_processor
 from flowctl.cli.flags import OutputFormat
 from flowctl.cli.lazy import command_app
+from flowctl.cli.management import Management, management_address
 from flowctl.cli.output import emit, grid, show_object, show_table
 from flowctl.cli.session import PATIENCE, Session, session_of
 from flowctl.formatting import harmless, plural
@@ -111,13 +112,13 @@ def _indented(text: str) -> str:
 
 
 @doctor_app.command(name="doctor", epilog="flowctl doctor")
-def examine(ctx: typer.Context) -> None:
+def examine(ctx: typer.Context, management: Management = "") -> None:
     """Check this installation; exit with code 8 if a check fails."""
     session = session_of(ctx)
     if session.settings.state.startswith("sqlite:"):
         session.settings.paths.make()
     with open_control(session.settings, name="flowctl doctor", patience=PATIENCE) as control:
-        found = doctor.examine(control)
+        found = doctor.examine(control, management_address(management))
         show_table(findings(found, control.clock.now()), session.flags)
     if any(item.grade == "fail" for item in found):
         raise typer.Exit(exit_codes.UNHEALTHY)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shlex
 from enum import StrEnum
 from pathlib import Path
@@ -15,13 +14,15 @@ from flowctl.cli.batch import for_each
 from flowctl.cli.completion import complete_account
 from flowctl.cli.flags import OutputFormat
 from flowctl.cli.lazy import command_app
+from flowctl.cli.management import Management, management_address
 from flowctl.cli.output import emit, say, show_document, show_sheet, show_table
 from flowctl.cli.parameters import Yes
 from flowctl.cli.session import Session, session_of
 from flowctl.contexts import Context
-from flowctl.errors import InvalidInput
+from flowctl.errors import InvalidInput, Unavailable
 from flowctl.model.access import DAEMONS, Account, Right, Role
-from flowctl.services import accounts, contexts
+from flowctl.services import accounts, contexts, shared_broker
+from flowctl.services.control import Control
 from flowctl.settings import redact
 from flowctl.views import access as views
 from flowctl.views.table import VERSION, builtin
@@ -45,15 +46,6 @@ Grant = Annotated[
     list[Right] | None, typer.Option("--grant", help="Add a right that the role lacks.")
 ]
 Revoke = Annotated[list[Right] | None, typer.Option("--revoke", help="Remove a right of the role.")]
-Management = Annotated[
-    str,
-    typer.Option(
-        "--management",
-        metavar="URL",
-        envvar="FLOWCTL_MANAGEMENT",
-        help="Management API of RabbitMQ (default: port 15672 of the broker).",
-    ),
-]
 Out = Annotated[
     str,
     typer.Option(
@@ -105,8 +97,9 @@ def add(
             revoked=revoke or (),
             hides_payloads=payloads is Payloads.HIDDEN,
         )
-        context = accounts.add(control, account, _address(management))
-    _hand_over(session, account, context, out)
+        context = accounts.add(control, account, management_address(management))
+        _hand_over(session, account, context, out)
+        _warn_if_shared(session, control, account, management)
 
 
 @app.command(name="ls", epilog="flowctl user ls")
@@ -167,7 +160,8 @@ def update(
             revoked=tuple(sorted((set(before.revoked) | removed) - added)),
             hides_payloads=payloads is Payloads.HIDDEN if payloads else before.hides_payloads,
         )
-        has_valid_context = accounts.update(control, account, _address(management))
+        has_valid_context = accounts.update(control, account, management_address(management))
+        _warn_if_shared(session, control, account, management)
     say(session.flags, f"account {name} changed")
     if not has_valid_context:
         say(session.flags, f"it cannot send until it has a new context: flowctl user passwd {name}")
@@ -179,7 +173,7 @@ def passwd(ctx: typer.Context, name: Name, out: Out = "", management: Management
     session = session_of(ctx)
     _check_new(out)
     with session.control() as control:
-        context = accounts.renew_password(control, name, _address(management))
+        context = accounts.renew_password(control, name, management_address(management))
         account = accounts.find(control, name)
     _hand_over(session, account, context, out)
 
@@ -202,7 +196,7 @@ def delete(
     with session.control() as control:
 
         def one(name: str) -> None:
-            accounts.delete(control, name, _address(management))
+            accounts.delete(control, name, management_address(management))
             say(session.flags, f"account {name} deleted")
 
         session.confirm(f"Delete {', '.join(names)}?", yes=yes)
@@ -229,14 +223,17 @@ def _check_new(out: str) -> None:
         raise InvalidInput(f"{out} already exists", remedy="choose another file, or delete it")
 
 
-def _address(management: str) -> str:
-    """Return the URL of the management API; reject one with a password on the command line."""
-    if redact(management) != management and management != os.environ.get("FLOWCTL_MANAGEMENT"):
-        raise InvalidInput(
-            "the URL of --management contains a password, which other users can see on a command line",
-            remedy="set it as FLOWCTL_MANAGEMENT, or omit the password: that of the broker URL is used",
+def _warn_if_shared(session: Session, control: Control, account: Account, management: str) -> None:
+    """Name what the account can use of other applications; it exists, even if that is unknown."""
+    try:
+        found = shared_broker.exposure(control, [account], management)
+    except Unavailable as error:
+        say(
+            session.flags, f"warning: cannot look for queues of other applications: {error.message}"
         )
-    return management
+        return
+    if found:
+        say(session.flags, f"warning: {found}\n{shared_broker.REMEDY}")
 
 
 def _hand_over(session: Session, account: Account, context: Context, place: str) -> None:

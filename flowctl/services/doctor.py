@@ -13,8 +13,8 @@ from typing import Literal
 from msgspec import Struct
 
 import flowctl
-from flowctl.errors import FlowError
-from flowctl.model.access import Role
+from flowctl.errors import FlowError, Unavailable
+from flowctl.model.access import Right, Role
 from flowctl.model.states import GONE, AgentStatus
 from flowctl.planning.shortage import why_forbidden
 from flowctl.services import (
@@ -25,6 +25,7 @@ from flowctl.services import (
     obstacles,
     outdated_copies,
     queues,
+    shared_broker,
 )
 from flowctl.services.control import Control
 from flowctl.services.supported_releases import find_release
@@ -50,13 +51,20 @@ class Finding(Struct, frozen=True, kw_only=True):
     remedy: str = ""
 
 
-def examine(control: Control) -> list[Finding]:
-    """Run all checks; a check that raises an error is a finding itself."""
+def examine(control: Control, management: str | None = None) -> list[Finding]:
+    """Run all checks; a check that raises an error is a finding itself.
+
+    `management` is the URL of the management API of RabbitMQ: empty for the default, None to leave it alone.
+    """
     found: list[Finding] = []
     for check in _CHECKS:
         # Without the database, checks that need it would only repeat its error.
         if check not in _IN_DATABASE or not any(_is_database_failure(finding) for finding in found):
             found += _tried(check, control)
+    if management is not None and not any(
+        finding.grade == "fail" for finding in found if finding.check in _SERVERS
+    ):
+        found += _tried(_isolation, control, management)
     return found
 
 
@@ -64,10 +72,12 @@ def _is_database_failure(finding: Finding) -> bool:
     return finding.check == "database" and finding.grade == "fail"
 
 
-def _tried(check: Callable[[Control], Iterator[Finding]], control: Control) -> list[Finding]:
+def _tried(
+    check: Callable[..., Iterator[Finding]], control: Control, *arguments: str
+) -> list[Finding]:
     name = check.__name__.strip("_")
     try:
-        return list(check(control))
+        return list(check(control, *arguments))
     except FlowError as error:
         return [Finding(check=name, grade="fail", said=error.message, remedy=error.remedy)]
 
@@ -177,6 +187,26 @@ def _rights(control: Control) -> Iterator[Finding]:
         yield Finding(check="rights", grade="fail", said=refusal.message, remedy=refusal.remedy)
 
 
+def _isolation(control: Control, management: str) -> Iterator[Finding]:
+    """Warn if accounts can use queues of other applications; only administrators can list these."""
+    own = control.store.accounts.current()
+    if not control.settings.shared or (own is not None and not own.may(Right.ADMINISTER)):
+        return
+    if not (accounts := control.store.accounts.listed()):
+        return
+    try:
+        found = shared_broker.exposure(control, accounts, management)
+    except Unavailable as error:
+        said = f"not checked: {error.message}"
+        yield Finding(check="isolation", grade="warn", said=said, remedy=error.remedy)
+        return
+    if found:
+        yield Finding(check="isolation", grade="warn", said=found, remedy=shared_broker.REMEDY)
+    else:
+        said = "no account can use queues of other applications in the virtual host"
+        yield Finding(check="isolation", grade="ok", said=said)
+
+
 def _pair(control: Control) -> Iterator[Finding]:
     settings = control.settings
     state, broker = settings.state.split(":")[0], settings.broker.split(":")[0]
@@ -282,4 +312,5 @@ _CHECKS = (
     _copies,
     _clock,
 )
+_SERVERS = ("database", "broker")
 _IN_DATABASE = (_rights, _pair, _daemons, _containers, _versions, _copies, _clock)

@@ -19,6 +19,8 @@ TIMEOUT = 20.0
 _MARK = "flowctl"
 """A tag of the users that flowctl created: it changes no others."""
 _ADMINISTRATOR = "administrator"
+_OWN = "flowctl."
+"""The beginning of the names of all exchanges of flowctl."""
 
 
 class SavedUser(Struct, frozen=True):
@@ -31,7 +33,7 @@ class SavedUser(Struct, frozen=True):
 class RabbitAccounts:
     """The users of a server and their permissions in one virtual host."""
 
-    def __init__(self, broker: str, address: str = "") -> None:
+    def __init__(self, broker: str, address: str = "", timeout: float = TIMEOUT) -> None:
         """`broker` is its AMQP URL; `address` that of the HTTP API, by default on the same host.
 
         Both may contain a user and a password; those of the AMQP URL are the default.
@@ -44,6 +46,7 @@ class RabbitAccounts:
             self._base = http._replace(netloc=http.netloc.rpartition("@")[2]).geturl().rstrip("/")
         giver = http if http.username else amqp
         self._user = unquote(giver.username or "guest")
+        self._timeout = timeout
         self._vhost = unquote(amqp.path[1:]) or "/"
         self._session = requests.Session()
         self._session.auth = (self._user, unquote(giver.password or "guest"))
@@ -113,17 +116,37 @@ class RabbitAccounts:
         """Close all connections of a user: channels keep the permissions that they have checked."""
         self._ask("DELETE", "connections", "username", name)
 
+    def foreign(self) -> tuple[list[str], list[str]]:
+        """Return the queues and the exchanges of other applications in the virtual host."""
+
+        def listed(kind: str, columns: str) -> list[dict[str, str]]:
+            return self._ask("GET", kind, self._vhost, columns=columns, disable_stats="true") or []
+
+        queues, exchanges = listed("queues", "name"), listed("exchanges", "name")
+        # flowctl binds each of its queues to its exchanges; this also finds those of deleted networks.
+        bindings = listed("bindings", "source,destination")
+        own = {row["destination"] for row in bindings if row["source"].startswith(_OWN)}
+        names = [row["name"] for row in exchanges if row["name"]]
+        return (
+            [row["name"] for row in queues if row["name"] not in own],
+            [name for name in names if not name.startswith((_OWN, "amq."))],
+        )
+
     def _put_user(self, name: str, login: dict[str, str], tags: list[str]) -> None:
         self._ask("PUT", "users", name, json={**login, "tags": ",".join(tags)})
 
     def _permit(self, name: str, **patterns: str) -> None:
         self._ask("PUT", "permissions", self._vhost, name, json=patterns)
 
-    def _ask(self, method: str, *path: str, json: dict[str, Any] | None = None) -> Any:
+    def _ask(
+        self, method: str, *path: str, json: dict[str, Any] | None = None, **query: str
+    ) -> Any:
         """Send a request and return the answer; None if the object does not exist."""
         address = "/".join([self._base, "api", *(quote(part, safe="") for part in path)])
         try:
-            answer = self._session.request(method, address, json=json, timeout=TIMEOUT)
+            answer = self._session.request(
+                method, address, json=json, params=query, timeout=self._timeout
+            )
         except requests.exceptions.SSLError as error:
             raise BrokerUnavailable(
                 f"no secure connection to the management API of RabbitMQ at {self._base}: {error}",

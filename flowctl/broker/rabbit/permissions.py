@@ -3,11 +3,15 @@
 People and the HTTP API only send, through the exchanges of networks (`arguments.network_exchange`); agents and
 schedulers use the default exchange, which reaches every queue. RabbitMQ cannot distinguish reading messages from
 removing them, and knows no locks, so the scheduler does all else with queues for people (`requested_queues.py`).
+
+No pattern keeps daemons from the queues of other applications in the virtual host. Replies to senders need
+the default exchange, and any name with a dot may be that of a plug in a network that is created later.
 """
 
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 
 from msgspec import Struct
 
@@ -57,6 +61,21 @@ def permissions_of(account: Account) -> Permissions:
         write=_pattern(rf"{network}\.", *(sending if Right.SEND in account.rights else ())),
         read=NOTHING,
     )
+
+
+def usable(granted: Permissions, queues: Iterable[str], exchanges: Iterable[str]) -> list[str]:
+    """Return the names of those queues and exchanges whose messages a user can read, add or delete."""
+
+    def matches(name: str, *patterns: str) -> bool:
+        return any(re.search(pattern, name) for pattern in patterns)
+
+    reaches_all = matches("amq.default", granted.write)
+    # Writing to a queue only binds it.
+    found = [
+        name for name in queues if reaches_all or matches(name, granted.configure, granted.read)
+    ]
+    patterns = (granted.configure, granted.write, granted.read)
+    return sorted({*found, *(name for name in exchanges if matches(name, *patterns))})
 
 
 def is_unlimited(account: Account) -> bool:
