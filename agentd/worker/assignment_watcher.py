@@ -14,6 +14,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from agentd.worker.backup_reports import BackupReporter
 from agentd.worker.hidden_gpus import hide_gpus
 from agentd.worker.identity import Identity
 from agentd.worker.provided_queues import provide
@@ -70,6 +71,7 @@ class AssignmentWatcher:
         self._confirmed: tuple[int, float] | None = None
         """The position that was confirmed last, and when."""
         self._trouble = trouble
+        self._backups = BackupReporter(control, identity)
         self._revision = -1
         self._listed = 0.0
         self._renewed = 0.0
@@ -154,10 +156,11 @@ class AssignmentWatcher:
         now = self._control.clock.monotonic()
         revision = self._control.store.revision()
         is_quiet = revision == self._revision and now - self._listed < _REREAD_INTERVAL
-        if is_quiet and self._tasks is None:
+        if is_quiet and self._tasks is None and not self._backups.is_pending:
             return
         mine = self._identity
         assignment = self._control.store.fleet.assignment(mine.deployment, mine.network)
+        self._backups.answer(assignment)
         self._follow_ends()  # first: new queues are missing while no scheduler declares them
         if assignment is not None and (needed := needed_queues(assignment)) != self._declared:
             if other := provide(self._control, needed):

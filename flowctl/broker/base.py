@@ -14,6 +14,7 @@ from typing import Protocol
 from msgspec import Struct
 
 from flowctl.errors import BrokerDenied
+from flowctl.model.held_messages import HeldMessages
 from flowctl.model.messages import Message, Outgoing
 
 
@@ -200,6 +201,13 @@ class Broker(Protocol):
 
         The embedded broker also returns messages that consumers have received. RabbitMQ does not, and while a
         queue is read, its consumers get no messages from it.
+        """
+        ...
+
+    def take_held(self) -> HeldMessages:
+        """Return what `export` of others can miss because this object has received it.
+
+        These are its unacknowledged messages, and the IDs of those that it returned since the last call.
         """
         ...
 

@@ -5,9 +5,10 @@ The queues are read first and the database last, so whatever was in a queue is i
 or the other. What is sent from the outbox in between is kept in the database (`state/sent_messages.py`).
 A message that is in both was processed meanwhile, and is left out.
 
-RabbitMQ does not show messages that a worker has received. The call of such a message ends, or is recorded
-as running after a second, and after some minutes its worker stores the message in the database; or the
-message returns to its queue. So the backup waits for these calls, and then reads the queues again.
+RabbitMQ does not show messages that a worker has received, so the workers are asked for them
+(`held_messages.py`). Those of earlier releases do not answer. Their calls end, or are recorded as running
+after a second, and after some minutes the worker stores the message in the database; or the message returns
+to its queue. So the backup also waits for running calls, and reads all queues twice.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ import os
 import threading
 import zlib
 from collections import Counter
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Collection, Generator, Iterator
 from contextlib import closing, contextmanager
 from datetime import timedelta
 from typing import Any, BinaryIO
@@ -34,11 +35,12 @@ from flowctl.model.messages import Outgoing
 from flowctl.model.naming import DEAD, TRASH
 from flowctl.services import orphaned_queues, queues
 from flowctl.services.control import Control, current_user
+from flowctl.services.held_messages import WorkerSurvey
 from flowctl.services.waiting import ConditionState, until
 from flowctl.state.dump_format import DumpReader, Header, TableHeader
 from flowctl.state.dumps import Loaded
+from flowctl.state.held_messages import LEASE
 from flowctl.state.message_spool import MessageSpool
-from flowctl.state.sent_messages import LEASE
 
 SETTLED = 3.0
 """Seconds after which a call that a worker has received is recorded as running, or back in its queue."""
@@ -66,6 +68,7 @@ def write(control: Control, put: Callable[[bytes], object], report: Progress) ->
 
     Raises:
         Refused: another backup is being made.
+        TimedOut: messages that workers have received may be missing.
     """
     control.may_write()
     control.store.check_schema()
@@ -121,9 +124,13 @@ def _read_queues(control: Control, messages: MessageSpool, report: Progress) -> 
     _copy(control, names, messages, report)
     if control.settings.broker.startswith("embedded:"):
         return  # its file also contains what workers have received
-    # Queues without a consumer too: workers cancel theirs while all of their executors are in long calls.
+    workers = WorkerSurvey(control, report)
+    workers.ask()
     _wait_for_calls(control, messages, report)
+    # Queues without a consumer too: workers cancel theirs while all of their executors are in long calls.
     _copy(control, names, messages, report)
+    workers.complete(names, lambda some: _copy(control, some, messages, report), messages.contains)
+    control.store.held_requests.end_request()
     _wait_for_calls(control, messages, report)
 
 
@@ -136,7 +143,9 @@ def _queues(control: Control) -> list[str]:
     return sorted(known, key=lambda name: (TRASH in name, not name.endswith(DEAD), name))
 
 
-def _copy(control: Control, names: list[str], messages: MessageSpool, report: Progress) -> None:
+def _copy(
+    control: Control, names: Collection[str], messages: MessageSpool, report: Progress
+) -> None:
     count = 0
 
     def take(some: list[Outgoing]) -> None:

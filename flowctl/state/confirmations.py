@@ -41,7 +41,7 @@ class Confirmations(Repository):
         The worker counts as running for so many seconds, unless its agent reports its end.
         """
         name = f"{_PREFIX}{found.network}/{found.deployment}"
-        holder = _holder(found.worker, found.pid)
+        holder = process_name(found.worker, found.pid)
         until = server_time(self.database) + timedelta(seconds=seconds)
         values = {"holder": holder, "term": found.position, "expires_at": until}
         if not update(self.database, LeaseRow, [LeaseRow.name == name], **values):
@@ -69,8 +69,14 @@ class Confirmations(Repository):
         expired = self._expired()
         for name, pid, place, deployment in self._serving():
             if (place, deployment) not in confirmed:
-                (late if _holder(name, pid) in expired else older).append(name)
+                (late if process_name(name, pid) in expired else older).append(name)
         return sorted(late), sorted(older)
+
+    @reading
+    def processes(self) -> set[str]:
+        """Return the worker processes that may hold messages, without those of earlier releases."""
+        serving = {process_name(name, pid) for name, pid, _, _ in self._serving()}
+        return {holder for holder, _ in self._confirmed().values()} | (serving & self._expired())
 
     def _expired(self) -> set[str]:
         """Return the holders of confirmations that they did not renew in time."""
@@ -97,7 +103,7 @@ class Confirmations(Repository):
 
 def forget_process(database: Database, worker: str, pid: int) -> None:
     """Delete the confirmation of a worker process that has ended."""
-    delete(database, LeaseRow, *_ALL, LeaseRow.holder == _holder(worker, pid))
+    delete(database, LeaseRow, *_ALL, LeaseRow.holder == process_name(worker, pid))
 
 
 def forget_worker(database: Database, worker: str) -> None:
@@ -106,5 +112,6 @@ def forget_worker(database: Database, worker: str) -> None:
     delete(database, LeaseRow, *_ALL, *mine)
 
 
-def _holder(worker: str, pid: int) -> str:
+def process_name(worker: str, pid: int) -> str:
+    """Return the name of one process of a worker."""
     return f"{worker}:{pid}"

@@ -13,6 +13,7 @@ from msgspec import structs
 
 from flowctl.model.log_requests import Ask
 from flowctl.state.database import Repository, reading, writing
+from flowctl.state.held_messages import ARE_FOR_WORKERS
 from flowctl.state.queue_requests import ARE_FOR_QUEUES
 from flowctl.state.rows import bump_revision, delete, insert, insert_many, load, select, update
 from flowctl.state.traffic_tables import AskRow, ToldRow
@@ -47,7 +48,7 @@ class LogRequests(Repository):
     @reading
     def live(self, now: datetime) -> list[Ask]:
         """Return the open requests."""
-        where = [AskRow.expires_at >= now, ~ARE_FOR_QUEUES]
+        where = [AskRow.expires_at >= now, ~ARE_FOR_QUEUES, ~ARE_FOR_WORKERS]
         return load(self.database, Ask, AskRow, *where, order=(AskRow.id,))
 
     @writing

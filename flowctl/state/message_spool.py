@@ -40,12 +40,7 @@ class MessageSpool:
         """Add messages of queues, in their order."""
         rows = []
         for outgoing in messages:
-            # The sender does not wait any more when a backup is restored.
-            message = structs.replace(outgoing.message, reply_to="")
-            sent = structs.replace(outgoing, message=message)
-            rows.append(
-                (message.id, message.attempt, message.id, sent.queue, self._next, encode(sent))
-            )
+            rows.append(outbox_row(outgoing, outgoing.message.id, self._next))
             self._next += 1
         self.add(rows)
 
@@ -76,6 +71,14 @@ class MessageSpool:
     def close(self) -> None:
         """Delete the messages."""
         self._connection.close()
+
+
+def outbox_row(outgoing: Outgoing, owner: str, created_at: int) -> tuple[Any, ...]:
+    """Return a copy of a message for a backup, in the order of `COLUMNS`."""
+    # The sender does not wait any more when a backup is restored.
+    message = structs.replace(outgoing.message, reply_to="")
+    sent = structs.replace(outgoing, message=message)
+    return message.id, message.attempt, owner, sent.queue, created_at, encode(sent)
 
 
 @contextmanager

@@ -13,14 +13,13 @@ from flowctl.errors import Refused
 from flowctl.model.states import ALIVE, CallStatus
 from flowctl.state.database import Database, Repository, reading, snapshot, writing
 from flowctl.state.fields import micros
+from flowctl.state.held_messages import ARE_FOR_WORKERS, LEASE
 from flowctl.state.message_spool import COLUMNS
 from flowctl.state.rows import delete, insert, select, server_time, update
 from flowctl.state.tables import AgentRow
-from flowctl.state.traffic_tables import LeaseRow
+from flowctl.state.traffic_tables import AskRow, LeaseRow
 
 TABLE = "sent_message"
-LEASE = 120.0
-"""Seconds after which nothing is kept for a backup that was killed."""
 _NAME = LeaseRow.name == "backup"
 _BEATS = 15.0
 """Seconds in which a running agent sends a heartbeat."""
@@ -89,12 +88,15 @@ class SentMessages(Repository):
         """Renew the lease; return False if it has expired, so that messages may be missing."""
         now = server_time(self.database)
         mine = [_NAME, LeaseRow.holder == holder, LeaseRow.expires_at > now]
-        return update(self.database, LeaseRow, mine, expires_at=now + timedelta(seconds=LEASE)) > 0
+        until = now + timedelta(seconds=LEASE)
+        update(self.database, AskRow, [ARE_FOR_WORKERS], expires_at=until)
+        return update(self.database, LeaseRow, mine, expires_at=until) > 0
 
     @writing
     def forget_sent(self, holder: str) -> None:
         """Keep sent messages no longer, and delete those that were kept."""
         if delete(self.database, LeaseRow, _NAME, LeaseRow.holder == holder):
+            delete(self.database, AskRow, ARE_FOR_WORKERS)
             self._execute(_POSTGRES_END if self.database.driver.has_procedures else _SQLITE_END)
 
     @snapshot

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from flowctl.state.events import Events
     from flowctl.state.fleet import Fleets
     from flowctl.state.flows import Flows
+    from flowctl.state.held_messages import HeldRequests
     from flowctl.state.journal import Journal
     from flowctl.state.library import Library
     from flowctl.state.log_requests import LogRequests
@@ -119,6 +120,8 @@ class Store:
     """Retention times."""
     dumps: Dumps = _repository("dumps", "Dumps")
     """Dumps of all tables."""
+    held_requests: HeldRequests = _repository("held_messages", "HeldRequests")
+    """Requests of a backup for the messages that workers hold."""
     secrets: Secrets = _repository("secret", "Secrets")
     """Encrypted secrets of functions."""
     library: Library = _repository("library", "Library")

@@ -37,6 +37,7 @@ from flowctl.broker.embedded.writer import TIMEOUT, Writer
 from flowctl.broker.properties import encode_all
 from flowctl.clock import Clock, SystemClock, time_left
 from flowctl.errors import BrokerDenied, BrokerUnavailable, PublishFailed
+from flowctl.model.held_messages import HeldMessages
 from flowctl.model.messages import Message, Outgoing
 
 LEAST_FREE = 1024 * 1024
@@ -151,6 +152,10 @@ class EmbeddedBroker:
         """Pass copies of all messages of these queues to `take`."""
         names, now = list(queues), self._clock.now().timestamp()
         self._reader.run(lambda connection: export(connection, names, now, take))
+
+    def take_held(self) -> HeldMessages:
+        """Return nothing: `export` includes the messages that consumers have received."""
+        return HeldMessages()
 
     def locate(self, message_id: str, queues: Iterable[str]) -> QueuePosition | None:
         """Return where a message is; None if it is in none of these queues."""

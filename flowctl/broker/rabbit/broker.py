@@ -24,6 +24,7 @@ from flowctl.broker.rabbit.arguments import LOST, word
 from flowctl.broker.rabbit.channel_script import Script, Step, run
 from flowctl.broker.rabbit.connection import RabbitConnection
 from flowctl.broker.rabbit.consume import RabbitSubscription
+from flowctl.broker.rabbit.held import take_held
 from flowctl.broker.rabbit.loop import Loop
 from flowctl.broker.rabbit.publish import PendingMessage, Publisher, encode_messages
 from flowctl.broker.rabbit.read import forwarded
@@ -31,6 +32,7 @@ from flowctl.broker.rabbit.replies import ADDRESS, NOWHERE, ReplySender
 from flowctl.broker.rabbit.topology import Topology, declare
 from flowctl.clock import time_left
 from flowctl.errors import BrokerDenied, BrokerUnavailable, PublishFailed, QueueMismatch
+from flowctl.model.held_messages import HeldMessages
 from flowctl.model.ids import CallId, RunId, new_id
 from flowctl.model.messages import Message, Outgoing
 from flowctl.settings import redact
@@ -206,6 +208,15 @@ class RabbitBroker:
         self._run(export.delayed(frozenset(names), take), LONG_ANSWER)
         for name in names:
             self._run(export.ready(name, take), LONG_ANSWER)
+
+    def take_held(self) -> HeldMessages:
+        """Return what the subscriptions of this object hold, and have returned since the last call."""
+        self._check_open()
+        if self._subscriptions:
+            # Deliveries in transit arrive before the answer, and a broken connection gives none.
+            run(self._loop, self._consume_link, _server(), LOOKUP)
+        intakes = [subscription.deliveries for subscription in self._subscriptions]
+        return self._loop.ask(lambda: take_held(intakes), ANSWER)
 
     def locate(self, message_id: str, queues: Iterable[str]) -> QueuePosition | None:
         """Return where a message is, as far as that can be determined: see `search`."""

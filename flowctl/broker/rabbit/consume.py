@@ -20,12 +20,12 @@ from flowctl.broker.rabbit.arguments import refused_name
 from flowctl.broker.rabbit.channel_script import ScriptRunner
 from flowctl.broker.rabbit.codec import Delivered, encode_settled
 from flowctl.broker.rabbit.connection import RabbitConnection, refusal_of
+from flowctl.broker.rabbit.held import TrackedDeliveries
 from flowctl.broker.rabbit.loop import Loop
 from flowctl.broker.rabbit.prefetch import QueueConsumers, SubscriptionConsumers, cancel, shares
 from flowctl.broker.rabbit.read import parse_delivery
 from flowctl.broker.rabbit.refused import RefusedQueues
 from flowctl.broker.rabbit.topology import Topology, ensure
-from flowctl.broker.rabbit.window import UnsettledDeliveries
 from flowctl.errors import FlowError, NotFound
 from flowctl.model.ids import new_id
 
@@ -58,7 +58,7 @@ class RabbitSubscription:
         self._loop, self._link, self._topology = loop, link, topology
         self._on_delivery, self._on_state = on_delivery, on_state
         self._flows = SubscriptionConsumers(name or new_id()[-8:])
-        self._intake: UnsettledDeliveries[Delivery | Broken] = UnsettledDeliveries(prefetch)
+        self._intake = self.deliveries = TrackedDeliveries(prefetch)
         self._refused = RefusedQueues(loop, link, self._permit)
         self._channel: Any = None
         self._generation = 0
@@ -338,6 +338,7 @@ class RabbitSubscription:
         numbers = [number for generation, number in tags if generation == self._generation]
         if not numbers or self._channel is None or not self._channel.is_open:
             return
+        self._intake.note_returned(numbers if requeue else ())
         upto, alone = self._intake.settle(numbers)
         number = self._channel.channel_number
         if frames := encode_settled(number, upto, alone, requeue=requeue):

@@ -67,6 +67,8 @@ class UnsettledDeliveries(Generic[T]):
         self.window = window
         self.unsettled: dict[int, tuple[str, str]] = {}
         """Queue and consumer by delivery number, in the order of arrival."""
+        self.items: dict[int, T] = {}
+        """The unsettled deliveries themselves."""
         self.per_queue: Counter[str] = Counter()
         self.per_consumer: Counter[str] = Counter()
         self._held: deque[tuple[int, T]] = deque()
@@ -75,6 +77,7 @@ class UnsettledDeliveries(Generic[T]):
     def arrived(self, number: int, queue: str, consumer: str, item: T) -> None:
         """Record a delivery."""
         self.unsettled[number] = (queue, consumer)
+        self.items[number] = item
         self.per_queue[queue] += 1
         self.per_consumer[consumer] += 1
         self._held.append((number, item))
@@ -124,11 +127,13 @@ class UnsettledDeliveries(Generic[T]):
             upto = number
         for number in known:
             self._forget(*self.unsettled.pop(number))
+            del self.items[number]
         return upto, sorted(number for number in known if number > upto)
 
     def lost(self) -> None:
         """Forget everything: the channel was closed, and all deliveries are repeated."""
         self.unsettled.clear()
+        self.items.clear()
         self.per_queue.clear()
         self.per_consumer.clear()
         self._held.clear()

@@ -1,0 +1,65 @@
+"""Gives a backup the messages that this worker holds: RabbitMQ shows them to nobody else."""
+
+from __future__ import annotations
+
+import logging
+import os
+
+from agentd.worker.identity import Identity
+from flowctl.errors import BrokerUnavailable
+from flowctl.model.held_messages import HeldReport
+from flowctl.model.placement import Assignment
+from flowctl.services.control import Control
+from flowctl.state.bulk_sql import chunks
+from flowctl.state.confirmations import process_name
+
+log = logging.getLogger(__name__)
+
+_TOGETHER = 20
+"""Messages that are stored in one transaction; each may have megabytes."""
+
+
+class BackupReporter:
+    """Answers each request of a backup once; used in the committer's thread."""
+
+    def __init__(self, control: Control, identity: Identity) -> None:
+        self._control, self._identity = control, identity
+        self._answered = ""
+        self._is_complete = True
+        """False while what the broker reported as returned has not reached the backup."""
+        self.is_pending = False
+        """Whether `answer` must be called again, even if nothing changes."""
+
+    def answer(self, assignment: Assignment | None) -> None:
+        """Answer a new request. Call it before the first message is received, and after each change."""
+        if self._control.settings.broker.startswith("embedded:"):
+            return
+        requests = self._control.store.held_requests
+        request = requests.open_request()
+        self.is_pending = request not in ("", self._answered)
+        if not self.is_pending:
+            return
+        try:
+            held = self._control.broker.take_held()
+        except BrokerUnavailable as error:
+            log.debug("cannot answer the backup yet: %s", error)
+            return
+        report = HeldReport(
+            agent=self._identity.agent,
+            process=process_name(self._identity.worker, os.getpid()),
+            queues=_consumed(assignment),
+            returned=held.returned,
+            is_complete=held.is_complete and self._is_complete,
+        )
+        self._is_complete = False
+        for some in chunks(held.messages, _TOGETHER):
+            requests.keep_held(some)
+        if requests.report_held(request, report):
+            self._answered, self._is_complete, self.is_pending = request, True, False
+
+
+def _consumed(assignment: Assignment | None) -> tuple[str, ...]:
+    if assignment is None:
+        return ()
+    sockets, plugs = assignment.sockets, assignment.inbound
+    return (*(socket.queue for socket in sockets), *(plug.queue for plug in plugs))

@@ -1,0 +1,47 @@
+"""The messages that subscriptions hold or have returned, for backups. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from flowctl.broker.base import Broken, Delivery
+from flowctl.broker.rabbit.window import UnsettledDeliveries
+from flowctl.model.held_messages import HeldMessages
+from flowctl.model.messages import Outgoing
+
+MAX_RETURNED = 10_000
+"""Maximum number of returned messages that a subscription remembers."""
+
+
+class TrackedDeliveries(UnsettledDeliveries[Delivery | Broken]):
+    """Deliveries of one channel, with the IDs of those that went back to their queues."""
+
+    def __init__(self, window: int) -> None:
+        super().__init__(window)
+        self.returned: dict[str, str] = {}
+        """The queue by message ID."""
+
+    def note_returned(self, numbers: Iterable[int]) -> None:
+        """Remember deliveries that are about to be returned."""
+        for item in map(self.items.get, numbers):
+            if isinstance(item, Delivery) and len(self.returned) < MAX_RETURNED:
+                self.returned[item.message.id] = item.queue
+
+    def lost(self) -> None:
+        """Forget all deliveries; the broker returns them to their queues."""
+        self.note_returned(self.items)
+        super().lost()
+
+
+def take_held(intakes: Iterable[TrackedDeliveries]) -> HeldMessages:
+    """Return what these channels hold and have returned, and forget the latter."""
+    messages: list[Outgoing] = []
+    returned: dict[str, str] = {}
+    is_complete = True
+    for intake in intakes:
+        deliveries = (item for item in intake.items.values() if isinstance(item, Delivery))
+        messages += [Outgoing(queue=item.queue, message=item.message) for item in deliveries]
+        is_complete &= len(intake.returned) < MAX_RETURNED
+        returned |= intake.returned
+        intake.returned = {}
+    return HeldMessages(messages=tuple(messages), returned=returned, is_complete=is_complete)

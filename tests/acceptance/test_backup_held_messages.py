@@ -1,0 +1,110 @@
+"""A backup contains the messages that workers hold while RabbitMQ's queues are read, or fails.
+
+The processor may start one call per hour, so its worker holds the next message without starting it.
+"""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Callable, Iterator
+
+import psutil
+import pytest
+
+from flowctl.errors import TimedOut
+from flowctl.services import backups, held_messages
+from tests.accounts import AccountCluster
+from tests.cluster import until
+from tests.servers.postgres import PostgresServer
+from tests.servers.rabbitmq import RabbitServer
+from tests.stage import STEPS, Stage
+
+pytestmark = [pytest.mark.process, pytest.mark.rabbit, pytest.mark.postgres]
+
+QUEUE = "held.slow.step"
+
+
+@pytest.fixture(scope="module")
+def net(
+    shared_rabbit: RabbitServer,
+    shared_postgres: PostgresServer,
+    tmp_path_factory: pytest.TempPathFactory,
+) -> Iterator[Stage]:
+    """A network whose only worker, with the account of an agent, holds one message."""
+    with shared_rabbit.virtual_host():
+        home = tmp_path_factory.mktemp("held")
+        cluster = AccountCluster(home, state=shared_postgres.database(), broker=shared_rabbit.url)
+        cluster.start()
+        try:
+            with cluster.control() as control:
+                made = Stage(cluster, control, "held")
+                made.apply({"slow": made.coded(STEPS, "step", rate="1/h")})
+                made.values(made.send("slow.step", [1]))
+                made.send("slow.step", [2])
+                yield made
+        finally:
+            cluster.stop()
+
+
+@pytest.fixture(autouse=True)
+def held(net: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(backups, "SETTLED", 0.0)
+    resume(net)
+
+
+def pause(net: Stage) -> None:
+    net.say("pause", "slow")
+    until(lambda: net.ready("slow.step") == 1, "the worker returns the message")
+
+
+def resume(net: Stage) -> None:
+    net.say("start", "slow")
+    until(lambda: net.ready("slow.step") == 0, "the worker holds the message")
+
+
+def back_up(net: Stage, *steps: tuple[str, Callable[[], object]]) -> dict[str, int]:
+    """Return the messages of a backup by queue; each step runs when the backup reports its words."""
+    left, file = list(steps), io.BytesIO()
+
+    def report(sentence: str) -> None:
+        if left and left[0][0] in sentence:
+            left.pop(0)[1]()
+
+    backups.write(net.control, file.write, report)
+    assert not left
+    return backups.contents(io.BytesIO(file.getvalue()), "backup").messages
+
+
+def test_a_message_that_is_held_all_the_time(net: Stage) -> None:
+    assert back_up(net) == {QUEUE: 1}
+    assert net.executions() == ["1"]
+    assert net.control.store.traffic.unsent(net.control.clock.now(), 10) == []
+
+
+def test_a_message_that_is_held_only_while_the_queue_is_read(net: Stage) -> None:
+    steps = [("asking", lambda: pause(net)), ("running call", lambda: resume(net))]
+    assert back_up(net, *steps, ("asking", lambda: pause(net))) == {QUEUE: 1}
+
+
+def test_a_worker_that_does_not_answer_fails_the_backup(
+    net: Stage, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(held_messages, "ANSWER", 0.5)
+    worker = psutil.Process(net.pid("slow"))
+    worker.suspend()
+    try:
+        with pytest.raises(TimedOut, match=r"incomplete: no answer .* from a1\.held\.slow\.worker"):
+            back_up(net)
+    finally:
+        worker.resume()
+
+
+def test_a_message_whose_worker_dies_after_the_queue_was_read(net: Stage) -> None:
+    def kill() -> None:
+        worker = psutil.Process(net.pid("slow"))
+        worker.suspend()
+        net.say("pause", "slow")  # the next worker must not run the call
+        worker.kill()
+
+    steps = [("asking", lambda: pause(net)), ("running call", lambda: resume(net))]
+    assert back_up(net, *steps, ("asking", kill)) == {QUEUE: 1}
