@@ -175,7 +175,7 @@ def passwd(ctx: typer.Context, name: Name, out: Out = "", management: Management
     with session.control() as control:
         context = accounts.renew_password(control, name, management_address(management))
         account = accounts.find(control, name)
-    _hand_over(session, account, context, out)
+    _hand_over(session, account, context, out, "import --replace")
 
 
 @app.command(name="rm", epilog="flowctl user rm ana", hidden=True)
@@ -236,8 +236,10 @@ def _warn_if_shared(session: Session, control: Control, account: Account, manage
         say(session.flags, f"warning: {found}\n{shared_broker.REMEDY}")
 
 
-def _hand_over(session: Session, account: Account, context: Context, place: str) -> None:
-    """Print the URLs with the password, or write them to a new file."""
+def _hand_over(
+    session: Session, account: Account, context: Context, place: str, command: str = "import"
+) -> None:
+    """Print the URLs with the password, or write them to a new file; `command` stores them as a context."""
     flags, name = session.flags, account.name
     is_daemon = account.role in DAEMONS
     if flags.output not in (OutputFormat.TABLE, OutputFormat.WIDE, OutputFormat.NAME) and not place:
@@ -260,4 +262,4 @@ def _hand_over(session: Session, account: Account, context: Context, place: str)
     if is_daemon:
         say(flags, "set both variables for the daemons of the host; see docs/accounts.md")
     else:
-        say(flags, f"the other person runs: flowctl context import {place}".rstrip())
+        say(flags, f"the other person runs: flowctl context {command} {place}".rstrip())
