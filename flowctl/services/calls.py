@@ -21,8 +21,9 @@ from flowctl.errors import (
     NotFound,
     PublishFailed,
     Refused,
+    Unavailable,
 )
-from flowctl.model.access import Right
+from flowctl.model.access import DAEMONS, Right
 from flowctl.model.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, CallFilter
 from flowctl.model.calls import Answer, Call
 from flowctl.model.embedding import EntrySocket, owner
@@ -175,6 +176,7 @@ def publish(
     try:
         reasons, left = _sent(control, outgoing)
     except BrokerDenied:
+        _refuse_without_right(control, socket.network)
         if not delay:
             raise
         # The accounts of people cannot publish with a delay: the scheduler does it for them.
@@ -191,6 +193,18 @@ def publish(
         untold = reasons.keys() | {sent.message.id for sent in left}
         accepted = tuple(message.id for message in made if message.id not in untold)
         raise PublishFailed(reasons, accepted=accepted)
+
+
+def _refuse_without_right(control: Control, network: str) -> None:
+    """Raise `BrokerDenied` in terms of rights if the account may not send to a network."""
+    own = None
+    with suppress(Unavailable):
+        own = control.store.accounts.current()
+    if own is not None and own.role not in DAEMONS and not own.may(Right.SEND, network):
+        raise BrokerDenied(
+            f'{own.name} lacks the right "send"',
+            remedy=f"an administrator can grant it: flowctl user update {own.name} --grant send",
+        )
 
 
 def _sent(

@@ -227,6 +227,13 @@ def refused(act: Callable[[], Any]) -> bool:
     return False
 
 
+@pytest.mark.parametrize("command", ["call", "send"])
+def test_the_missing_right_to_send_is_named(people: dict[str, Person], command: str) -> None:
+    refused = people["viewer"](command, "price.echo", "1")
+    assert refused.code == DENIED
+    assert 'viewer lacks the right "send"' in refused.err
+
+
 def test_another_client_is_refused_as_well(cluster: Cluster, people: dict[str, Person]) -> None:
     own, other = SPARE
     acts: dict[str, Callable[[BlockingChannel], Any]] = {
