@@ -144,6 +144,17 @@ def _refuse_impossible(socket: Socket, content_type: str, *, has_input: bool) ->
         raise InvalidInput(f"{socket.name} needs an input", remedy="send it as the body")
 
 
+def _json_payload(body: bytes) -> Payload:
+    """Return the payload of a JSON body; errors name no options of the command line."""
+    try:
+        return calls.json_payload(body)
+    except InvalidInput as error:
+        if "--" not in error.remedy:
+            raise
+        remedy = "send one JSON value, or text with Content-Type: text/plain"
+        raise InvalidInput(error.message, remedy=remedy) from error
+
+
 def payloads_of(body: bytes, content_type: str, *, is_named: bool = False) -> Sequence[Payload]:
     """Return the input of a call; with `is_named`, each member of a JSON object is an argument.
 
@@ -172,7 +183,7 @@ def payloads_of(body: bytes, content_type: str, *, is_named: bool = False) -> Se
             f'cannot read "{kind}"',
             remedy="send application/json, text/plain or application/octet-stream",
         )
-    payload = calls.json_payload(body or b"null")
+    payload = _json_payload(body or b"null")
     if not is_named:
         return [payload]
     try:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Annotated
 
 import typer
@@ -12,10 +13,18 @@ from flowctl.cli.listening import BehindProxy, Certificate, Key, is_unencrypted
 from flowctl.cli.output import say
 from flowctl.cli.parameters import seconds
 from flowctl.cli.session import session_of
-from flowctl.errors import Misconfigured
+from flowctl.errors import InvalidInput, Misconfigured
+from flowctl.recipe.units import parse_size
 from flowctl.services import accounts
 
 app = command_app()
+
+
+def _body_size(text: str) -> int:
+    with suppress(ValueError):
+        if (size := parse_size(text)) > 0:
+            return size
+    raise InvalidInput(f'--max-body: invalid size "{text}"', remedy="write 500K or 20MB")
 
 
 @app.command(
@@ -32,8 +41,11 @@ def serve(
     key: Key = "",
     behind_proxy: BehindProxy = False,
     max_body: Annotated[
-        int, typer.Option("--max-body", min=1, help="Maximum size of a request in bytes.")
-    ] = 10_000_000,
+        str,
+        typer.Option(
+            "--max-body", metavar="SIZE", help="Maximum size of a request: bytes, or such as 20MB."
+        ),
+    ] = "10000000",
     max_wait: Annotated[
         str, typer.Option("--max-wait", help="Maximum time that a request waits for a result.")
     ] = "60s",
@@ -46,7 +58,7 @@ def serve(
     Every request needs a token (`flowctl token add`). The documentation is at the address that is
     printed, the OpenAPI description at /openapi.json.
     """
-    session = session_of(ctx)
+    session, body = session_of(ctx), _body_size(max_body)
     try:
         from flowctl.api.server import Limits, Options
         from flowctl.api.server import serve as run
@@ -63,6 +75,6 @@ def serve(
     with session.control() as control:  # creates or checks the database
         accounts.check_logins_possible(control)
     log.set_up(session.settings.log_level, session.settings.log_format)
-    limits = Limits(body=max_body, wait=seconds(max_wait), requests=max_requests)
+    limits = Limits(body=body, wait=seconds(max_wait), requests=max_requests)
     options = Options(host, port, certificate, key, limits)
     run(session.settings, options, lambda address: say(session.flags, f"serving {address}"))

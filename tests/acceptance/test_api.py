@@ -99,6 +99,7 @@ def test_errors_are_those_of_the_command_line(api: Api, web: str, cluster: Clust
     assert (bare.status_code, "needs an input" in bare.json()["detail"]) == (400, True)
     malformed = api("POST", at("echo"), web, data="{a: 1}")
     assert (malformed.status_code, "column 2" in malformed.json()["detail"]) == (400, True)
+    assert "--" not in malformed.json()["remedy"]
     for method, path in (("PUT", at("echo")), ("GET", at("echo")), ("POST", "/v1/calls/1")):
         assert api(method, path, web).status_code == 405
 
@@ -217,10 +218,10 @@ def test_events_continue_after_the_last_one(api: Api, web: str) -> None:
 
 
 def test_limits_are_told(cluster: Cluster, shop: Stage, web: str) -> None:
-    small = Api(cluster, "--max-body", "100", "--max-requests", "1", "--max-wait", "30s")
+    small = Api(cluster, "--max-body", "0.1K", "--max-requests", "1", "--max-wait", "30s")
     try:
         large = small("POST", at("echo"), web, json="x" * 200)
-        assert (large.status_code, "100 bytes" in large.json()["detail"]) == (413, True)
+        assert (large.status_code, "102 bytes" in large.json()["detail"]) == (413, True)
         chunks = small("POST", at("echo"), web, data=iter([b"[1,", b" " * 200, b"2]"]))
         assert chunks.status_code == 413
         with ThreadPoolExecutor(8) as threads:
