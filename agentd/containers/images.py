@@ -319,6 +319,7 @@ _REMEDIES = {
         "systemd service, run as root: flowctl service install podman"
     ),
     "slirp4netns|pasta": "write network: host or network: none, or let the user open /dev/net/tun",
+    "statfs .*: no such file": "create this folder on the host, or correct `volumes`",
     "no space left": "free disk space: {engine} system prune",
 }
 """Remedies by what the engine prints."""

@@ -56,6 +56,9 @@ def _why_reserved(capacity: FreeCapacity, spec: ProcessorSpec) -> str:
         shown = f"{free >> 20:,} MiB" if is_close else size(free)
         return f"needs {memory} per executor; {_most(free, shown, name)}"
     if needs.gpu > largest.gpus[0]:
+        if not any(Amounts.offered_by(agent).gpus for agent in capacity.candidates(spec)):
+            where = f"host {spec.host} offers none" if spec.host else "no suitable agent offers one"
+            return f"needs {gpus} per executor; {where}"
         free, name = largest.gpus
         return f"needs {gpus} per executor; {_most(free, str(free), name)}"
     return f"needs {memory} and {gpus} per executor; no agent has both free"

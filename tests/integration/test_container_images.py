@@ -170,6 +170,8 @@ def test_unusable_images_are_explained(engine: Podman, host: Host) -> None:
     engine.run("import", "--quiet", "--arch=s390x", str(archive(SMALL)), "localhost/foreign")
     foreign = host.refuse(Container(image="localhost/foreign"))
     assert "is for s390x, and this host is" in str(foreign)
+    unmounted = host.refuse(Container(image=old, volumes=("/no/such/folder:/data",)))
+    assert "correct `volumes`" in unmounted.remedy
     never = host.refuse(Container(image="registry.invalid/none", pull=Pull.NEVER))
     assert "pull: missing" in never.remedy
     local = host.refuse(Container(image="localhost/none"))

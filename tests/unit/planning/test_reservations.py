@@ -57,7 +57,7 @@ def test_executors_are_placed_where_their_reservations_fit(strategy: str) -> Non
             [agent("north", gpus=1), agent("south")],
             "needs 2 GPUs per executor; the most that an agent has free is 1 (north)",
         ),
-        (needs(gpu=1), [agent("old")], "needs 1 GPU per executor; none is free"),
+        (needs(gpu=1), [agent("old")], "needs 1 GPU per executor; no suitable agent offers one"),
         (
             needs(memory=1, gpu=1),
             [agent("north", memory=4), agent("south", gpus=4)],
