@@ -22,6 +22,7 @@ from flowctl.model.flow import (
 from flowctl.model.naming import nearest, plug_name
 from flowctl.services import recipes
 from flowctl.services.control import Control
+from flowctl.services.networks import waiting_text
 
 Edit = Callable[[NetworkSpec], NetworkSpec]
 T = TypeVar("T", ProcessorSpec, SocketSpec, DeploymentSpec)
@@ -97,7 +98,7 @@ def carry_out(control: Control, planned: recipes.Plan, *, force: bool = False) -
             if _verb(planned) == "delete"
             else f"empty the queue first: flowctl queue purge {next(iter(planned.waiting))}"
         )
-        raise Refused(f"{total:,} messages wait in {', '.join(planned.waiting)}", remedy=remedy)
+        raise Refused(f"{waiting_text(total)} in {', '.join(planned.waiting)}", remedy=remedy)
     recipes.apply(control, planned, _verb(planned))
     return planned
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from flowctl.errors import BrokerUnavailable, Denied, Refused
+from flowctl.formatting import plural
 from flowctl.model.access import Right
 from flowctl.model.flow import Network, Topology
 from flowctl.recipe.diff import diff, differences
@@ -96,12 +97,21 @@ def _filled(control: Control, names: Sequence[str]) -> Sequence[str]:
         return names
 
 
+def waiting_text(count: int) -> str:
+    """Return the beginning of a sentence about waiting messages.
+
+    >>> waiting_text(1), waiting_text(1200)
+    ('1 message waits', '1,200 messages wait')
+    """
+    return f"{plural(count, 'message')} {'waits' if count == 1 else 'wait'}"
+
+
 def refuse_while_waiting(waiting: dict[str, int], name: str, remedy: str) -> None:
     """Raise `Refused` with a remedy if messages wait in queues of the network `name`."""
     if waiting:
         total = sum(waiting.values())
         first = next(iter(waiting))
         raise Refused(
-            f"{total:,} messages wait in {len(waiting)} queues of {name}, such as {first}",
+            f"{waiting_text(total)} in {plural(len(waiting), 'queue')} of {name}, such as {first}",
             remedy=remedy,
         )

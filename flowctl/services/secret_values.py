@@ -243,7 +243,10 @@ def _encrypting_key(control: Control) -> SecretKey:
     if keys := control.store.secrets.encryption_keys():
         return keys[0]
     if not control.settings.state.startswith("sqlite:"):
-        raise Refused("this cluster has no key for secrets yet", remedy=NEW_KEY)
+        raise Refused(
+            "this cluster has no key for secrets yet",
+            remedy=f"{NEW_KEY}, as an administrator on a host that runs an agent",
+        )
     # Agents can only be on this machine, and read the file that is written here.
     return _create_key(control, only_first=True)
 

@@ -289,7 +289,7 @@ def test_messages_that_wait_are_not_lost_by_a_delete(fresh: Command) -> None:
     fresh.ok("send", "parse.rows", '"a b"')
     refused = fresh("delete", "network", "shop", "-y")
     assert refused.code == 5
-    assert "1 messages wait" in refused.err
+    assert "1 message waits" in refused.err
     assert fresh("delete", "so", "parse.rows", "-y").code == 5
     fresh.ok("delete", "so", "parse.rows", "-y", "--force")
     fresh.ok("delete", "network", "shop", "-y", "--purge")
