@@ -9,9 +9,8 @@ from agentd.worker.identity import Identity
 from flowctl.errors import BrokerUnavailable
 from flowctl.model.held_messages import HeldReport
 from flowctl.model.placement import Assignment
+from flowctl.model.reports import process_name
 from flowctl.services.control import Control
-from flowctl.state.bulk_sql import chunks
-from flowctl.state.confirmations import process_name
 
 log = logging.getLogger(__name__)
 
@@ -52,8 +51,8 @@ class BackupReporter:
             is_complete=held.is_complete and self._is_complete,
         )
         self._is_complete = False
-        for some in chunks(held.messages, _TOGETHER):
-            requests.keep_held(some)
+        for start in range(0, len(held.messages), _TOGETHER):
+            requests.keep_held(held.messages[start : start + _TOGETHER])
         if requests.report_held(request, report):
             self._answered, self._is_complete, self.is_pending = request, True, False
 

@@ -83,3 +83,8 @@ class Sample(Struct, frozen=True, kw_only=True):
     metric: str
     """cpu, memory, ready, unacked, in, out, calls, failed, duration ..."""
     value: float
+
+
+def process_name(worker: str, pid: int) -> str:
+    """Return the name of one process of a worker."""
+    return f"{worker}:{pid}"

@@ -9,7 +9,7 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import Any
 
-from flowctl.model.reports import Confirmation
+from flowctl.model.reports import Confirmation, process_name
 from flowctl.model.states import ALIVE, WorkerStatus
 from flowctl.state.bulk_sql import insert_new
 from flowctl.state.database import Database, Repository, reading, telemetry_writing
@@ -110,8 +110,3 @@ def forget_worker(database: Database, worker: str) -> None:
     """Delete the confirmation of a worker that has ended for good, whichever process it had."""
     mine = (LeaseRow.holder > f"{worker}:", LeaseRow.holder < f"{worker};")  # ";" follows ":"
     delete(database, LeaseRow, *_ALL, *mine)
-
-
-def process_name(worker: str, pid: int) -> str:
-    """Return the name of one process of a worker."""
-    return f"{worker}:{pid}"
