@@ -7,7 +7,7 @@ leave the network). See `model.embedding`.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from msgspec import structs
 
@@ -21,6 +21,7 @@ from flowctl.model.original import Original
 from flowctl.recipe.build import in_order
 from flowctl.recipe.canvases import called, renamed
 from flowctl.recipe.check import check
+from flowctl.recipe.copied_plugs import KeptNames, waiting_for_all
 from flowctl.recipe.diagnostics import Notes
 from flowctl.recipe.expression import read, write
 from flowctl.recipe.new_names import named, with_own_steps
@@ -126,12 +127,7 @@ class Part:
 
     def plugs(self) -> Iterator[PlugSpec]:
         """Yield the copies of the plugs within the network."""
-        waiting = {
-            f"{processor.name}.{socket.name}"
-            for processor in self._processors
-            for socket in processor.sockets
-            if socket.wait_all
-        }
+        waiting = waiting_for_all(self._processors)
         for plug in self._plugs:
             yield structs.replace(
                 plug,
@@ -144,8 +140,10 @@ class Part:
     def _plug_name(self, plug: PlugSpec, *, is_argument: bool) -> str:
         """Return the name of a copied plug, from which `naming.named_target` derives what functions call it."""
         name = plug_name(plug)
+        # The name of a plug that gathers may begin with a former name of its source.
+        source = f"{owner(name)}.{plug.source.partition('.')[2]}" if plug.gather else plug.source
         # A socket that waits for all its plugs receives the values in the order of their names.
-        if is_argument or name.startswith(f"{plug.source}-"):
+        if is_argument or name.startswith(f"{source}-"):
             return self._here(name)
         route = f"-{plug.route}" if plug.route else ""
         return f"{self._here(plug.source)}{route}-{name}"
@@ -226,15 +224,18 @@ def expanded(
     notes: Notes,
     *,
     plug_paths: Sequence[str] = (),
-    present: Collection[ProcessorSpec] = (),
+    present: NetworkSpec | None = None,
 ) -> NetworkSpec:
     """Return a declared network with the copies of the networks that it uses; report what prevents it.
 
-    `plug_paths` are the paths of its plugs, and `present` the processors that the database contains.
+    `plug_paths` are the paths of its plugs, and `present` is the network in the database, with its copies.
     """
     parts = parts_of(spec, networks, notes)
     if notes.problems:
         return spec
+    known = {processor.name: processor for processor in present.processors} if present else {}
+    copies = [copy for part in parts.values() for copy in part.processors(known)]
+    kept = KeptNames(present.plugs if present else (), waiting_for_all((*spec.processors, *copies)))
     outer = defaultdict[str, list[PlugSpec]](list)
     placed: list[tuple[str, PlugSpec]] = []
     paths = plug_paths or [f"plugs[{index}]" for index in range(len(spec.plugs))]
@@ -242,14 +243,13 @@ def expanded(
         ends = [owner(end) for end in (plug.source, plug.target) if owner(end) in parts]
         if ends:
             outer[ends[0]].append(plug)
-        placed += [(path, made) for made in carriers(path, plug, parts, notes)]
-    known = {processor.name: processor for processor in present}
-    copies = [copy for part in parts.values() for copy in part.processors(known)]
+        made = carriers(path, plug, parts, notes)
+        placed += [(path, kept.carrier(carrier, plug_name(plug))) for carrier in made]
     _check_names(spec, copies, notes)
     if notes.problems:
         return spec
-    for name, part in parts.items():
-        placed += [(f"processors.{name}.network", plug) for plug in part.plugs()]
+    for name, plugs in kept.copies({name: [*part.plugs()] for name, part in parts.items()}).items():
+        placed += [(f"processors.{name}.network", plug) for plug in plugs]
     own = [
         structs.replace(processor, wiring=tuple(sorted(outer[processor.name], key=plug_name)))
         for processor in spec.processors

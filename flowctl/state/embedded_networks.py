@@ -67,7 +67,7 @@ def _expanded(database: Database, spec: NetworkSpec, present: NetworkSpec | None
             return None
 
     notes = Notes()
-    found = expanded(spec, find, notes, present=present.processors if present else ())
+    found = expanded(spec, find, notes, present=present)
     for problem in notes.sorted():
         raise Refused(problem.message, remedy=problem.remedy)
     return found

@@ -13,11 +13,8 @@ from msgspec.structs import replace
 from flowctl.errors import Refused
 from flowctl.model.embedding import owner
 from flowctl.model.flow import ProcessorSpec
-from flowctl.model.naming import plug_name
 from flowctl.model.original import Original
-from flowctl.recipe.diff import Changes
 from flowctl.recipe.new_names import renamed_socket
-from flowctl.recipe.renames import renames
 from flowctl.state import embedded_networks, flow_queries, renamed_links
 from flowctl.state.database import Database
 from flowctl.state.rows import bump_revision, exactly, record, select, update, write_stamp
@@ -108,7 +105,7 @@ def check(database: Database, network: str, name: str, renamed: Sequence[Renamed
     """Check that a processor can have another name, with these copies.
 
     Raises:
-        Refused: it is a copy itself, the user cannot see a copy, or messages could not follow.
+        Refused: it is a copy itself, or the user cannot see a copy.
     """
     where = exactly(ProcessorRow, network=network, name=name)
     for (spec,) in select(database, [ProcessorRow.spec], *where):
@@ -118,27 +115,6 @@ def check(database: Database, network: str, name: str, renamed: Sequence[Renamed
             raise Refused(f"{network}/{name} is a copy of {whole}", remedy=remedy)
     for copy in renamed:
         _refuse_hidden(database, copy.network, network)
-        if copy.former.name != copy.original.name:
-            _refuse_gathered(database, copy)
-
-
-def _refuse_gathered(database: Database, copy: RenamedCopy) -> None:
-    """Refuse a new name of an original whose results are gathered: the name of their plug does not change.
-
-    That of its copy would (see `recipe.embedding`), and waiting values are matched by it.
-    """
-    network, name = copy.former.network, copy.former.name
-    for plug in flow_queries.spec(database.unlimited, network).plugs:
-        if owner(plug.source) == name and plug.gather:
-            raise _joined(f"{network}/{plug_name(plug)}", copy.network)
-
-
-def _joined(plug: str, user: str) -> Refused:
-    return Refused(
-        f"plug {plug} has `gather` or leads to a socket with `wait: all`, so values that wait in network {user} "
-        "cannot follow the new name",
-        remedy=f"when no messages wait in {user}, apply a recipe with the new name",
-    )
 
 
 def follow(database: Database, copy: RenamedCopy) -> None:
@@ -156,22 +132,6 @@ def follow(database: Database, copy: RenamedCopy) -> None:
     }
     if names != user.open_sockets:
         _write(database, network, user.name, replace(user, open_sockets=names))
-
-
-def settle(database: Database, network: str) -> None:
-    """Rename the remaining plugs of copies in a network, whose messages follow.
-
-    Raises:
-        Refused: values of such a plug wait for others.
-    """
-    changes = embedded_networks.with_copies(database, Changes(network=network, new=False))
-    if changes.is_empty:
-        return
-    followed = renames(changes, flow_queries.spec(database, network))
-    for change in changes.of("plug", "remove"):
-        if change.name not in followed:
-            raise _joined(f"{network}/{change.name}", network)
-    embedded_networks.renew_copies(database, network)
 
 
 def _write(database: Database, network: str, name: str, spec: ProcessorSpec) -> None:

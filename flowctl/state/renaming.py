@@ -77,7 +77,7 @@ class Renaming(Repository):
 
         Raises:
             Conflict: the new name is in use, or the processor does not exist any more.
-            Refused: it is a copy, a network that the user cannot see uses it, or values in joins could not follow.
+            Refused: it is a copy, or a network that the user cannot see uses it.
         """
         lock_desired_state(self.database)
         copies = renamed_copies.copies(self.database, network, old, new)
@@ -87,7 +87,7 @@ class Renaming(Repository):
             renamed_copies.follow(self.database, copy)
             self._rename(copy.network, copy.old, copy.new)
         for user in dict.fromkeys(copy.network for copy in copies):
-            renamed_copies.settle(self.database, user)
+            embedded_networks.renew_copies(self.database, user)  # their other plugs
 
     def _rename(self, network: str, old: str, new: str) -> None:
         where = exactly(ProcessorRow, network=network)

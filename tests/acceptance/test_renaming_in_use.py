@@ -116,3 +116,30 @@ def test_copies_of_a_network_lose_and_repeat_nothing(cluster: Cluster) -> None:
         assert {item.name for item in kiosk.control.store.flows.processors("kiosk")} == {
             "bill", "fee", "fee-find", "fee-total", "order",
         }  # fmt: skip
+
+
+def test_incomplete_gathers_and_joins_in_a_copy_lose_and_repeat_nothing(cluster: Cluster) -> None:
+    """Values wait in a gather, at a socket with `wait: all`, and in queues; only the copies run."""
+    with stage(cluster, "stats") as stats, stage(cluster, "office") as office:
+        code = CODE + "\ndef pair(size, total):\n    note('pair')\n    return [size, total]\n"
+        code += "\ndef start(n):\n    return n\n"
+        sockets = {name: name for name in ("start", "many", "total")}
+        sockets |= {"pair": {"task": "pair", "wait": "all"}}
+        steps = {"do": stats.coded(code, "work"), "main": stats.coded(code, sockets=sockets)}
+        plugs = ["main.start -> main.many", "main.many -> do.work"]
+        plugs += ["main.start -> main.pair", "main.total -> main.pair"]
+        gather = {"from": "do.work", "to": "main.total", "gather": "main.many"}
+        stats.say("apply", str(stats.write(steps, [*plugs, gather])), "-y")
+        stats.say("stop", "network", "stats")
+        office.apply({"sums": {"network": "stats"}})
+        office.send("sums.start", [COUNT])
+        traffic = office.control.store.traffic
+        until(lambda: [found.arrived for found in traffic.gatherings("office")] == [5], "5 wait")
+        until(lambda: [pile.count for pile in traffic.piles("office")] == [1], "the size waits")
+        cluster.flowctl("rename", "processor", "stats/do", "job")
+        cluster.flowctl("rename", "processor", "office/sums", "figures")
+        stats.open_gate()
+        (call,) = office.settled("figures-main.pair", 1)
+        assert office.value(call.id) == [COUNT, sum(range(COUNT))]
+        assert sorted(stats.executions()) == sorted(["pair", "total", *map(str, range(5, COUNT))])
+        assert traffic.gatherings("office") == traffic.piles("office") == []

@@ -187,26 +187,6 @@ def test_values_that_wait_for_all_plugs_follow_a_new_name_of_their_source(contro
     assert is_current(control)
 
 
-def test_values_that_could_not_follow_prevent_a_new_name(control: Control) -> None:
-    """The names of their plugs would change."""
-    apply(control.store, JOINED)
-    gather = PlugSpec(source="do.work", target="sum.add", gather="read.many")
-    steps = processor("read", "many"), processor("do", "work"), processor("sum", "add")
-    plugs = PlugSpec(source="read.many", target="do.work"), gather
-    apply(control.store, NetworkSpec(name="lists", processors=steps, plugs=plugs))
-    whole = ProcessorSpec(name="all", source=no_source("all"), network="lists", cpus=0)
-    apply(control.store, NetworkSpec(name="mall", processors=(whole,)))
-    before = networks(control)
-    for address, user in (("kiosk/vat", "kiosk"), ("lists/do", "mall"), ("mall/all", "mall")):
-        with pytest.raises(Refused, match="cannot follow the new name") as caught:
-            renaming.rename_processor(control, address, "other")
-        assert f"when no messages wait in {user}, apply a recipe" in caught.value.remedy
-    assert networks(control) == before
-    for address, name in (("tax/sum", "total"), ("lists/sum", "total"), ("lists/read", "first")):
-        renaming.rename_processor(control, address, name)
-    assert is_current(control)
-
-
 @pytest.mark.parametrize("name", ["", "vat-rate"])
 def test_a_lock_on_a_user_prevents_the_new_name(control: Control, name: str) -> None:
     eve = replace(control, author=Author(who="eve", face="cli"))

@@ -115,10 +115,11 @@ def test_a_copy_keeps_its_concurrency_until_that_of_the_original_changes() -> No
         structs.replace(item, cpus=5) if item.name == "pay-till" else item
         for item in first.processors
     ]
+    present = structs.replace(first, processors=tuple(scaled))
 
     def cpus(billing: str) -> dict[str, int]:
         found = expanded(
-            parse(SHOP + PLUGS), {"billing": parse(billing)}.get, Notes(), present=scaled
+            parse(SHOP + PLUGS), {"billing": parse(billing)}.get, Notes(), present=present
         )
         return {item.name: item.cpus for item in found.processors if item.original}
 
