@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Sequence
 from itertools import groupby
 from operator import itemgetter
@@ -13,6 +14,7 @@ from flowctl.views.lines import Line, line
 from flowctl.views.tones import Tone
 
 _INDENT = "    "
+_LAST_OF_BLOCK = re.compile(r"\s*(return|raise|pass|break|continue)\b")
 _LEAST = 8
 """Minimum number of lines that are shown."""
 
@@ -59,19 +61,30 @@ class CodePanel(Panel):
             self._x = min(self._x, len(self._rows[self._y]))
         elif key == "backspace" and not self._x:
             self._join()
+        elif key == "backspace" and not self._rows[self._y][: self._x].strip(" "):
+            self._unindent()
         else:
             typed = InputText(self._rows[self._y], self._x).key(key, character)
             self._rows[self._y], self._x = typed.text, typed.at
         self.draw()
 
     def _break(self) -> None:
-        """Begin a new line, indented like this one, or further after a colon."""
+        """Begin a new line, indented like this one: further after a colon, less after `return` and the like."""
         row = self._rows[self._y]
         before, after = row[: self._x], row[self._x :]
         indent = before[: len(before) - len(before.lstrip())]
-        indent += _INDENT if before.rstrip().endswith(":") else ""
-        self._rows[self._y : self._y + 1] = [before, indent + after.lstrip()]
+        if before.rstrip().endswith(":"):
+            indent += _INDENT
+        elif _ends_block(before) and not after.strip():
+            indent = indent.removesuffix(_INDENT)
+        # A recipe can show code as a block only if no line ends with a space.
+        self._rows[self._y : self._y + 1] = [before.rstrip(), indent + after.lstrip()]
         self._y, self._x = self._y + 1, len(indent)
+
+    def _unindent(self) -> None:
+        """Remove one level of indentation before the cursor."""
+        row, stop = self._rows[self._y], (self._x - 1) // len(_INDENT) * len(_INDENT)
+        self._rows[self._y], self._x = row[:stop] + row[self._x :], stop
 
     def _join(self) -> None:
         """Append this line to the one above."""
@@ -93,6 +106,12 @@ class CodePanel(Panel):
         """Insert a pasted text with its lines."""
         self._insert(text.replace("\r\n", "\n").replace("\r", "\n"))
         self.draw()
+
+
+def _ends_block(row: str) -> bool:
+    """Return whether a line is a complete statement that leaves its block."""
+    is_open = sum(map(row.count, "([{")) > sum(map(row.count, ")]}")) or row.count('"""') % 2
+    return bool(_LAST_OF_BLOCK.match(row)) and not is_open and not row.endswith("\\")
 
 
 def _shown(row: Line, left: int, cursor: int | None) -> Line:

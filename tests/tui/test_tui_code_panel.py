@@ -15,7 +15,7 @@ def test_typed_lines_are_indented_and_joined(home: Home) -> None:
         await shown.type("def f(x):")
         await shown.press("enter")
         await shown.type("return x + 1")
-        await shown.press("enter", "backspace", "backspace", "backspace", "backspace")
+        await shown.press("enter")
         await shown.type("Y = 2")
         await shown.press("up", "home", *["right"] * 4)
         await shown.type("if x: ")
@@ -24,6 +24,25 @@ def test_typed_lines_are_indented_and_joined(home: Home) -> None:
 
     home.play(play)
     assert texts == ["def f(x):\n    if x: return x + 1\n    Y = 2"]
+
+
+def test_a_second_function_begins_at_the_margin(home: Home) -> None:
+    texts: list[str] = []
+    rows = ("def f(x):", "if x:", "raise Stop", "", "return (", "1)")
+
+    async def play(shown: Screen) -> None:
+        shown.main_screen.open_panel(CodePanel("Code", "", texts.append))
+        for row in rows:
+            await shown.type(row)
+            await shown.press("enter")
+        await shown.press("backspace")
+        await shown.type("def g(): pass")
+        await shown.press("escape")
+
+    home.play(play)
+    assert texts == [
+        "def f(x):\n    if x:\n        raise Stop\n\n    return (\n    1)\ndef g(): pass"
+    ]
 
 
 def test_pasted_code_keeps_its_lines(home: Home) -> None:
