@@ -64,6 +64,8 @@ class Written(NamedTuple):
     part: TextKind
     name: str
     """The name of its vertex or plug."""
+    row: int = 0
+    """The number of the line of a card, from its title on; in a tall card the lines are in the middle."""
 
 
 class _Choice(Struct, frozen=True):
@@ -191,7 +193,7 @@ def texts(
         for number, line in enumerate(lines):
             part, slot = TextKind.ROW if number else TextKind.TITLE, slots[above + number]
             if _is_in(window, slot):
-                yield Written(slot, adapt(line), part, vertex.name)
+                yield Written(slot, adapt(line), part, vertex.name, number)
 
 
 def _is_in(window: Box | None, slot: TextSlot) -> bool:

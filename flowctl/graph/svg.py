@@ -85,7 +85,7 @@ def _card(box: Box, note: str) -> str:
 
 
 def _words(drawing: Drawing, overlay: Overlay | None) -> Iterator[str]:
-    for slot, text, part, _ in texts(drawing, overlay):
+    for slot, text, part, *_ in texts(drawing, overlay):
         if text:
             yield _word(slot, text, part)
 

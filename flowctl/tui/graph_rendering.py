@@ -145,8 +145,7 @@ def _note(scene: Scene, written: Written) -> Span | None:
     if written.part is TextKind.LABEL or (written.part is TextKind.TITLE and len(slots) == 1):
         return scene.notes.get(item)
     if written.part is TextKind.ROW:
-        rows = dict(zip(slots[1:], (scene.notes, scene.prints), strict=False))
-        return rows[written.slot].get(item) if written.slot in rows else None
+        return {1: scene.notes, 2: scene.prints}.get(written.row, {}).get(item)
     return None
 
 

@@ -36,3 +36,12 @@ def test_a_window_shows_the_same_as_the_whole_picture(
         for window in (whole, part)
     )
     assert some == [row[x : x + width + 1] for row in every[y : y + height + 1]]
+
+
+def test_a_card_that_is_tall_because_of_its_plugs_shows_its_note() -> None:
+    drawn = graph(*NAMES, *(f"{name}>h" for name in NAMES[:-1]), *(f"h!>{name}" for name in "abc"))
+    drawing = draw(drawn, Options(live=True))
+    assert len(drawing.picture.cards["h"]) >= 4
+    whole = Box(x=0, y=0, width=drawing.layout.width, height=drawing.layout.height)
+    scene = Scene(drawing, overlay(drawn), whole, notes={Item("h"): Span("+ added", Tone.GOOD)})
+    assert any("+ added" in line.text for line in compose(scene))
