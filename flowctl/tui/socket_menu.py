@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
 from flowctl.errors import FlowError, Refused
@@ -22,8 +22,10 @@ from flowctl.views.tones import Tone
 Act = Callable[[str], None]
 
 
-def choose_socket(screen: PartScreen, spec: NetworkSpec, title: str, act: Act) -> None:
-    """Call a function with the selected socket; if there are several, let the user choose.
+def choose_socket(
+    screen: PartScreen, spec: NetworkSpec, title: str, act: Act, first: Sequence[Option] = ()
+) -> None:
+    """Call a function with the selected socket; if there are several, let the user choose, or one of `first`.
 
     For a processor that stands for a network, these are the copied sockets that values enter by.
 
@@ -42,7 +44,7 @@ def choose_socket(screen: PartScreen, spec: NetworkSpec, title: str, act: Act) -
     if len(names) == 1:
         act(names[0])
     else:
-        options = _options({name: name for name in names}, act)
+        options = [*first, *_options({name: name for name in names}, act)]
         screen.open_panel(Chooser(title, lambda text: sifted(options, text)))
 
 

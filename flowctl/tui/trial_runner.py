@@ -15,6 +15,7 @@ from flowctl.graph.cursor import Item
 from flowctl.model.embedding import owner
 from flowctl.model.flow import NetworkSpec
 from flowctl.model.local_run import Trial
+from flowctl.recipe.draft_edits import sockets_of
 from flowctl.services import calls, embedded_recipes, trials
 from flowctl.services.calls import Payload
 from flowctl.services.control import Control
@@ -56,6 +57,8 @@ class TrialRunner:
         self._screen, self._network_editor = screen, network_editor
         self._last: dict[str, Payload] = {}
         """The last input of each socket, by address."""
+        self._began: dict[str, str] = {}
+        """The socket that the last run began with, by network."""
         self._cancelled = Event()
         """Ends the present run; set if there is none."""
         self._cancelled.set()
@@ -81,7 +84,18 @@ class TrialRunner:
             spec,
             "Try which socket?",
             lambda socket: self._ask_input(Start(spec, socket)),
+            self._again(spec),
         )
+
+    def _again(self, spec: NetworkSpec) -> list[Option]:
+        """Return the option that repeats the last run with the present code; none if its socket is gone."""
+        start = Start(spec, self._began.get(spec.name, ""))
+        if start.socket not in sockets_of(spec, owner(start.socket)):
+            return []
+        payload = self._last[start.address]
+        text = body_text(payload.content_type, payload.body)
+        shown = line((f"run {start.socket} again with ", Tone.NOTE), text)
+        return [(shown, partial(self._run, start, payload))]
 
     def _ask_input(self, start: Start, typed: str = "") -> None:
         """Let the user type JSON, or choose the last input or a recorded one."""
@@ -93,6 +107,8 @@ class TrialRunner:
         if last:
             same = KnownInput(id="", status="the same input again", payload=last)
             options.insert(0, self._option(start, same))
+        if self._began.get(start.spec.name) != start.socket:
+            options[bool(last) : bool(last)] = self._again(start.spec)
 
         def matching(text: str) -> list[Option]:
             if not text:
@@ -144,6 +160,7 @@ class TrialRunner:
         self.cancel()  # one of a draft that was edited in the meantime
         screen, cancelled = self._screen, Event()
         self._last[start.address], self._cancelled = payload, cancelled
+        self._began[start.spec.name] = start.socket
         environ = screen.cockpit.environ
         given = [SocketInputs(socket=start.socket, payloads=(payload,))]
 

@@ -61,6 +61,33 @@ def test_a_failure_is_repaired_in_the_draft_and_tried_with_the_same_input(home: 
     assert not queues.waiting(home.control, ["shop.parse.do", "shop.store.do", "shop.mail.do"])
 
 
+def test_the_last_run_is_repeated_from_any_card(home: Home) -> None:
+    recipe = shop()
+    recipe["processors"]["parse"]["sockets"]["also"] = "do"
+    home.apply(recipe)
+
+    async def play(shown: Screen) -> None:
+        await opened(shown)
+        shown.main_screen.view.go_to(Item("parse"))  # type: ignore[attr-defined]
+        await shown.press("t")
+        await shown.type("parse.do")
+        await shown.press("enter")
+        await shown.type("12")
+        await shown.press("enter")
+        await shown.until_says("trial: 3 calls")
+        for name in ("store", "parse"):  # a card with one socket, and one with several
+            await shown.press("escape")
+            await shown.until_gone("trial: 3 calls")
+            shown.main_screen.view.go_to(Item(name))  # type: ignore[attr-defined]
+            await shown.press("t")
+            await shown.until_says("run parse.do again with 12")
+            await shown.press("enter")
+            await shown.until_says("trial: 3 calls")
+            assert shown.text.count("= 12") == 3
+
+    home.play(play, size=(120, 30))
+
+
 def test_the_picture_follows_the_run(home: Home, tmp_path: Path) -> None:
     go = tmp_path / "go"
     slow = f"import pathlib, time\ndef do(x):\n    while not pathlib.Path({str(go)!r}).exists(): time.sleep(0.01)\n"
