@@ -47,10 +47,15 @@ def declared(spec: NetworkSpec) -> NetworkSpec:
     copies = {processor.name for processor in spec.processors if processor.original}
     if not any(processor.network for processor in spec.processors):
         return spec
-    own = [
-        plug for plug in spec.plugs if copies.isdisjoint((owner(plug.source), owner(plug.target)))
-    ]
     outer = [plug for processor in spec.processors for plug in processor.wiring]
+    # A plug that only gathers the values of a copy has no end at one.
+    gathering = {plug_name(plug) for plug in outer if plug.gather}
+    own = [
+        plug
+        for plug in spec.plugs
+        if copies.isdisjoint((owner(plug.source), owner(plug.target)))
+        and plug_name(plug) not in gathering
+    ]
     return structs.replace(
         spec,
         processors=tuple(

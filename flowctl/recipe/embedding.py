@@ -240,7 +240,9 @@ def expanded(
     placed: list[tuple[str, PlugSpec]] = []
     paths = plug_paths or [f"plugs[{index}]" for index in range(len(spec.plugs))]
     for path, plug in zip(paths, spec.plugs, strict=True):
-        ends = [owner(end) for end in (plug.source, plug.target) if owner(end) in parts]
+        ends = [
+            owner(end) for end in (plug.source, plug.target, plug.gather) if owner(end) in parts
+        ]
         if ends:
             outer[ends[0]].append(plug)
         made = carriers(path, plug, parts, notes)

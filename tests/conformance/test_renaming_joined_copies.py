@@ -131,3 +131,28 @@ def test_functions_of_a_later_copy_send_by_the_same_names(control: Control) -> N
         named_target(plug.spec) for plug in control.store.flows.plugs("late") if plug.spec.gather
     }
     assert found == {"sum.add", "size", "top.high"}
+
+
+def test_a_plug_that_gathers_the_values_of_a_copy_stays_as_declared(control: Control) -> None:
+    def office(name: str, source: str = "do") -> NetworkSpec:
+        steps = processor(source, "work"), user(name, "reader"), processor("sum", "add")
+        kept = "" if source == "do" else "do.work-sum.add"
+        gather = PlugSpec(
+            source=f"{source}.work", target="sum.add", gather=f"{name}.many", name=kept
+        )
+        plugs = gather, PlugSpec(source=f"{name}.many", target=f"{source}.work", name="values")
+        return NetworkSpec(name="office", processors=steps, plugs=plugs)
+
+    flows = control.store.flows
+    apply(control.store, NetworkSpec(name="reader", processors=(processor("read", "many"),)))
+    apply(control.store, office("input"))
+    assert flows.spec("office").plugs == office("input").plugs
+    plugs = joined(control)
+    for address, name in (("office/input", "source"), ("reader/read", "x"), ("office/do", "job")):
+        renaming.rename_processor(control, address, name)
+    assert flows.spec("office").plugs == office("source", "job").plugs
+    assert flows.plug("do.work-sum.add", "office").spec.gather == "source-x.many"
+    assert joined(control) == plugs
+    revision = control.store.revision()
+    flows.renew_copies("office")
+    assert control.store.revision() == revision
