@@ -40,6 +40,8 @@ class QueueRow(Struct, frozen=True):
     consumers: int | None = None
     reason: str = ""
     """Why its messages are not consumed; empty if they are."""
+    target: str = ""
+    """The socket that a plug leads to; the name of the plug may contain a former one, or none."""
 
     @property
     def held(self) -> int:
@@ -49,8 +51,7 @@ class QueueRow(Struct, frozen=True):
     @property
     def reader(self) -> str:
         """The processor that consumes it."""
-        target = self.owner.rpartition("-")[2] if self.role == "plug" else self.owner
-        return target.partition(".")[0]
+        return (self.target or self.owner).partition(".")[0]
 
 
 class Trend(StrEnum):

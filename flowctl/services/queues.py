@@ -10,7 +10,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 
-from flowctl.broker.base import QueueSpec
+from msgspec import structs
+
+from flowctl.broker.base import Depth, QueueSpec
 from flowctl.errors import BrokerUnavailable, InvalidInput, NotFound, QueueMismatch, Refused
 from flowctl.formatting import plural
 from flowctl.model.access import Right
@@ -85,7 +87,7 @@ def counted(control: Control, network: str = "") -> list[QueueRow]:
     rows = rows_of(control, chosen)
     rows += orphaned_queues.rows(control, chosen, {row.name for row in rows})
     depths = control.broker.depth([row.name for row in rows])
-    filled = [_filled(row, depths.get(row.name)) for row in rows]
+    filled = [_filled(row, depths.get(row.name, Depth())) for row in rows]
     shown = [row for row in filled if row.role != LEFT or row.held]
     return sorted(shown, key=lambda row: row.name)
 
@@ -95,7 +97,10 @@ def rows_of(control: Control, network: str = "") -> list[QueueRow]:
     flows = control.store.flows
     sockets, plugs = flows.sockets(network), flows.plugs(network)
     direct = [QueueRow(item.queue, item.network, "socket", item.name) for item in sockets]
-    carried = [QueueRow(item.queue, item.network, "plug", item.name) for item in with_queue(plugs)]
+    carried = [
+        QueueRow(item.queue, item.network, "plug", item.name, target=item.spec.target)
+        for item in with_queue(plugs)
+    ]
     dead = [QueueRow(dead_queue(row.name), row.network, "dead", row.owner) for row in direct]
     return sorted([*direct, *carried, *dead], key=lambda row: row.name)
 
@@ -105,13 +110,8 @@ def modelled(control: Control) -> set[str]:
     return {row.name for row in rows_of(control)}
 
 
-def _filled(row: QueueRow, depth: object) -> QueueRow:
-    from flowctl.broker.base import Depth
-
-    held = depth if isinstance(depth, Depth) else Depth()
-    return QueueRow(
-        row.name, row.network, row.role, row.owner, held.ready, held.unacked, held.consumers
-    )
+def _filled(row: QueueRow, held: Depth) -> QueueRow:
+    return structs.replace(row, ready=held.ready, unacked=held.unacked, consumers=held.consumers)
 
 
 def waiting(control: Control, names: Iterable[str]) -> dict[str, int]:
