@@ -5,18 +5,22 @@ The scheduler records a value when it changes; it is valid until the next one.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
+from statistics import fmean
 from typing import NamedTuple
 
 from msgspec import Struct
 
-from flowctl.services import queues
+from flowctl.errors import NotFound
+from flowctl.services import processors, queues
 from flowctl.services.control import Control
 
 _HELD = timedelta(minutes=2)
 """The maximum age of a valid value: unchanged ones are recorded again each minute."""
-
+_OF_PROCESSOR = ("calls", "failed", "duration", "waiting", "running", "deployed", "wanted")
+"""The metrics of a processor, in the order of its charts."""
+Values = tuple[float | None, ...]
 
 RECENT = 15.0
 """How many minutes small charts show."""
@@ -42,28 +46,71 @@ def of(
     The kinds are agent (cpu, load, memory, disk), worker (cpu, memory, busy), processor
     (`network/name`: wanted, deployed, running; calls and failed per second and their mean duration, measured
     once a minute; waiting: the messages in its queues), queue (ready, unacked; in and out per second,
-    averaged over a minute), plug and socket (those of their queue) and cluster (`all`).
+    averaged over a minute), plug and socket (those of their queue) and cluster (`all`). A processor that stands
+    for a network has those of its copies together.
     """
     if kind in ("plug", "socket"):
         kind, name = "queue", queues.find(control, name)
     end = control.clock.now()
     begin = end - timedelta(minutes=minutes)
-    steps: dict[str, list[TimedValue]] = {}
-    for sample in control.store.scheduling.samples(kind, name, "", begin - _HELD):
-        steps.setdefault(sample.metric, []).append(TimedValue(sample.at.timestamp(), sample.value))
-    if kind == "processor" and (waiting := _waiting(control, name, begin - _HELD)):
-        steps["waiting"] = waiting
+
+    def read(name: str) -> dict[str, Values]:
+        steps: dict[str, list[TimedValue]] = {}
+        for sample in control.store.scheduling.samples(kind, name, "", begin - _HELD):
+            value = TimedValue(sample.at.timestamp(), sample.value)
+            steps.setdefault(sample.metric, []).append(value)
+        if kind == "processor" and (waiting := _waiting(control, name, begin - _HELD)):
+            steps["waiting"] = waiting
+        return {
+            metric: tuple(resampled(found, begin.timestamp(), end.timestamp(), points))
+            for metric, found in sorted(steps.items())
+        }
+
+    if kind == "processor":
+        found = _of_processor([read(address) for address in _working(control, name)], points)
+    else:
+        found = read(name)
     return {
-        metric: Series(
-            kind=kind,
-            object=name,
-            metric=metric,
-            begin=begin,
-            end=end,
-            values=tuple(resampled(found, begin.timestamp(), end.timestamp(), points)),
-        )
-        for metric, found in sorted(steps.items())
+        metric: Series(kind=kind, object=name, metric=metric, begin=begin, end=end, values=values)
+        for metric, values in found.items()
     }
+
+
+def _working(control: Control, address: str) -> list[str]:
+    """Return a processor, or its copies if it stands for a network."""
+    network, _, name = address.partition("/")
+    try:
+        _, *copies = processors.with_copies(control, control.store.flows.processor(name, network))
+    except NotFound:  # its metrics remain
+        return [address]
+    return [f"{network}/{copy.name}" for copy in copies] or [address]
+
+
+def _of_processor(parts: Sequence[Mapping[str, Values]], points: int) -> dict[str, Values]:
+    """Return the metrics of processors together; one that has no values yet is included if others have."""
+    if not any(parts):
+        return {}
+    empty: Values = (None,) * points
+    columns = {
+        metric: list(zip(*(part.get(metric, empty) for part in parts), strict=True))
+        for metric in _OF_PROCESSOR
+    }
+    found = {metric: tuple(map(_sum, values)) for metric, values in columns.items()}
+    found["duration"] = tuple(map(_mean, columns["duration"], columns["calls"]))
+    return found
+
+
+def _sum(values: Values) -> float | None:
+    known = [value for value in values if value is not None]
+    return sum(known) if known else None
+
+
+def _mean(durations: Values, rates: Values) -> float | None:
+    """Return the mean duration of calls at these rates; without calls, that of the last durations."""
+    known = [pair for pair in zip(durations, rates, strict=True) if pair[0] is not None]
+    weights = [rate or 0.0 for _, rate in known]
+    values = [duration or 0.0 for duration, _ in known]
+    return fmean(values, weights if any(weights) else None) if known else None
 
 
 def _waiting(control: Control, address: str, since: datetime) -> list[TimedValue]:

@@ -2,8 +2,10 @@
 
 from datetime import timedelta
 
+from flowctl.model.flow import NetworkSpec, ProcessorSpec
 from flowctl.model.reports import Sample
-from flowctl.services import metrics
+from flowctl.recipe.nodes import no_source
+from flowctl.services import metrics, queue_rates, renaming
 from flowctl.services.control import Control
 from flowctl.services.metrics import TimedValue, resampled
 from tests import stores
@@ -32,3 +34,39 @@ def test_the_messages_that_wait_for_a_processor_are_those_of_all_its_queues(
     )  # fmt: skip
     found = metrics.of(control, "processor", "shop/store", minutes=10, points=5)
     assert found["waiting"].values == (4.0, 5.0, 5.0, 1.0, 1.0)
+    assert list(found)[:4] == ["calls", "failed", "duration", "waiting"]
+    assert set(found["calls"].values) == {None}
+
+
+def test_a_processor_that_stands_for_a_network_has_the_metrics_of_its_copies(
+    control: Control,
+) -> None:
+    stores.apply(control.store, stores.shop())
+    user = ProcessorSpec(name="all", source=no_source("all"), network="shop", cpus=0)
+    stores.apply(control.store, NetworkSpec(name="mall", processors=(user,)))
+    (plug,) = control.store.flows.plugs("mall")
+    recorded = {
+        "all": {"running": 0.0},
+        "all-parse": {"running": 1.0, "calls": 3.0, "failed": 1.0, "duration": 1.0},
+        "all-store": {"running": 2.0, "calls": 1.0, "failed": 0.0, "duration": 5.0},
+    }
+    at = control.clock.now() - timedelta(minutes=1)
+    samples = [
+        Sample(at=at, kind="processor", object=f"mall/{name}", metric=metric, value=value)
+        for name, values in recorded.items()
+        for metric, value in values.items()
+    ]
+    samples.append(Sample(at=at, kind="queue", object=plug.queue, metric="ready", value=7.0))
+    control.store.scheduling.sample(samples)
+    found = metrics.of(control, "processor", "mall/all", minutes=4, points=2)
+    expected = {"calls": 4.0, "failed": 1.0, "duration": 2.0, "waiting": 7.0, "running": 3.0}
+    assert {name: found[name].values for name in expected} == {
+        name: (None, value) for name, value in expected.items()
+    }
+
+
+def test_a_queue_belongs_to_the_target_of_its_plug_whatever_its_name(control: Control) -> None:
+    stores.apply(control.store, stores.shop())
+    renaming.rename_processor(control, "shop/store", "send-email")
+    (plug,) = (row for row in queue_rates.listed(control) if row.role == "plug")
+    assert (plug.owner, plug.reader) == ("parse.rows-store.save", "send-email")
