@@ -136,6 +136,9 @@ _HINTED = {
 }  # fmt: skip
 """The actions that have a hint, the most useful first, each with a short description."""
 
+_RUNNING = frozenset({"graph.try", "socket.send"})
+"""Actions that run functions, which read-only mode refuses like changes."""
+
 
 def hints(
     actions: Sequence[Action], keymap: Keymap, target: Target | None, *, readonly: bool = False
@@ -145,7 +148,7 @@ def hints(
     known = {action.id: action for action in actions}
     found = []
     for action in (known[name] for name in _HINTED if name in known):
-        if readonly and action.group is Group.CHANGE:
+        if readonly and (action.group is Group.CHANGE or action.id in _RUNNING):
             continue
         if action.when is not None and (target is None or not action.when(target)):
             continue

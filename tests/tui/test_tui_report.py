@@ -18,6 +18,12 @@ def test_a_report_is_shown_and_cannot_be_left(home: Home, tmp_path: Path) -> Non
 
     async def play(screen: Screen) -> None:
         assert "report of noon" in screen.lines()[0]
+        await screen.press("3")
+        await screen.until_says("d describe")
+        await screen.until(lambda: "store" in screen.text and "▶" in screen.text, "the graph")
+        assert "J send" not in screen.text
+        await screen.press("A")
+        await screen.until_says("read-only mode")
         await screen.press("5")
         await screen.until_says("3 processors")
         await screen.press("colon")
