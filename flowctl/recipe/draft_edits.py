@@ -9,10 +9,12 @@ from collections.abc import Collection, Mapping
 
 from msgspec.structs import replace
 
+from flowctl.model.embedding import owner
 from flowctl.model.flow import NetworkSpec, PlugSpec, ProcessorSpec, SocketSpec
 from flowctl.model.naming import kept_name, plug_name
 from flowctl.model.nodes import ProcessorType
 from flowctl.recipe.build import in_order
+from flowctl.recipe.copied_plugs import waiting_for_all
 from flowctl.recipe.functions import Function, functions, imported
 from flowctl.recipe.new_names import renamed_network, renamed_plug
 
@@ -67,17 +69,17 @@ def with_new_name(network: NetworkSpec, old: str, new: str) -> NetworkSpec:
 
     Plugs follow it. Canvases follow a processor, but not a single socket.
     """
-    owner, dot, socket = old.partition(".")
+    name, dot, socket = old.partition(".")
     if not dot:
         return renamed_network(network, old, new)
-    found = next(spec for spec in network.processors if spec.name == owner)
+    found = next(spec for spec in network.processors if spec.name == name)
     sockets = tuple(
         replace(spec, name=new) if spec.name == socket else spec for spec in found.sockets
     )
 
     def plug(spec: PlugSpec) -> PlugSpec:
         source, target, gather = (
-            f"{owner}.{new}" if end == old else end
+            f"{name}.{new}" if end == old else end
             for end in (spec.source, spec.target, spec.gather)
         )
         return replace(spec, source=source, target=target, gather=gather)
@@ -98,18 +100,16 @@ def renamed_live(
 
     `kept` limits this to the plugs of these names: functions cannot send to others yet.
     """
-    joins = {
-        f"{processor.name}.{socket.name}"
-        for processor in spec.processors
-        for socket in processor.sockets
-        if socket.wait_all
-    }
+    joins = waiting_for_all(spec.processors)
+    users = {processor.name for processor in spec.processors if processor.network}
 
     def plug(present: PlugSpec) -> PlugSpec:
         changed = renamed_plug(present, old, new)
         if kept is not None and plug_name(present) not in kept:
             return changed
-        name = kept_name(present, changed, is_argument=present.target in joins)
+        # The open socket of a used network may wait for all its plugs, or have several exits.
+        is_open = not users.isdisjoint(map(owner, (present.source, present.target)))
+        name = kept_name(present, changed, is_argument=is_open or present.target in joins)
         return replace(changed, name=name)
 
     changed = renamed_network(spec, old, new)
@@ -127,9 +127,7 @@ def with_new_names(spec: NetworkSpec, names: Mapping[str, str]) -> NetworkSpec:
 
 def names_of(spec: NetworkSpec) -> list[str]:
     """Return the names of all processors and sockets."""
-    sockets = [
-        f"{owner.name}.{socket.name}" for owner in spec.processors for socket in owner.sockets
-    ]
+    sockets = [f"{item.name}.{socket.name}" for item in spec.processors for socket in item.sockets]
     return [*sockets, *(processor.name for processor in spec.processors)]
 
 

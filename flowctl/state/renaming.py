@@ -25,6 +25,7 @@ from flowctl.model.naming import (
     socket_queue,
 )
 from flowctl.model.secret import Secret
+from flowctl.recipe.copied_plugs import waiting_for_all
 from flowctl.recipe.new_names import (
     renamed_comments,
     renamed_plug,
@@ -108,12 +109,7 @@ class Renaming(Repository):
             place = exactly(SocketRow, network=network, name=f"{old}.{socket.name}")
             update(self.database, SocketRow, place, **values, **write_stamp(self.database))
         _rename_values(self.database, f"{network}.{old}", f"{network}.{new}")
-        joins = {
-            f"{processor.name}.{socket.name}"
-            for processor in found
-            for socket in processor.spec.sockets
-            if socket.wait_all
-        }
+        joins = waiting_for_all(processor.spec for processor in found)
         names = {}
         for plug in plugs:
             changed_plug = renamed_plug(plug.spec, old, new)

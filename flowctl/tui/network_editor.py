@@ -186,8 +186,7 @@ class NetworkEditor:
             raise InvalidInput(f"{before}{new} exists", remedy="choose another name")
         words, item = f"rename {old} to {before}{new}", Item(f"{before}{new}")
         draft = self.draft_of(self.network)
-        # A processor that stands for a network is replaced, with its copies of processors.
-        if any(spec.name == old and not spec.network for spec in draft.start.processors):
+        if any(spec.name == old for spec in draft.start.processors):
             self._keep(drafted.renamed(draft, old, new, words), item)
         else:
             self.edit(self.network, words, lambda spec: with_new_name(spec, old, new), item)

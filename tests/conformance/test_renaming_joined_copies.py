@@ -10,12 +10,13 @@ from msgspec import structs
 
 from flowctl.model.flow import NetworkSpec, PlugSpec, ProcessorSpec, SocketSpec
 from flowctl.model.naming import named_target
+from flowctl.recipe import draft as drafted
 from flowctl.recipe.nodes import no_source
-from flowctl.services import renaming, undo
+from flowctl.services import drafts, queues, recipes, renaming, undo
 from flowctl.services.control import Control, open_control
 from flowctl.settings import load
 from flowctl.state.store import Store
-from tests.stores import apply, processor
+from tests.stores import apply, outgoing, processor
 
 
 def user(name: str, network: str) -> ProcessorSpec:
@@ -156,3 +157,30 @@ def test_a_plug_that_gathers_the_values_of_a_copy_stays_as_declared(control: Con
     revision = control.store.revision()
     flows.renew_copies("office")
     assert control.store.revision() == revision
+
+
+def test_a_draft_renames_the_processor_that_stands_for_a_network(control: Control) -> None:
+    """It also renames a processor that sends to it; a message waits in every queue."""
+    plug = PlugSpec(source="ask.size", target="stats.many")
+    processors = (processor("ask", "size"), *SHOP.processors)
+    apply(control.store, NetworkSpec(name="shop", processors=processors, plugs=(plug, *SHOP.plugs)))
+
+    def names() -> list[str]:
+        return [row.name for row in queues.rows_of(control, "shop")]
+
+    queues.ensure(control, names())
+    control.broker.publish([outgoing(name, name) for name in names()])
+    before, plugs = control.store.flows.spec("shop"), joined(control)
+    draft = drafted.begin(*recipes.present(control, "shop"))
+    for old, new in (("stats", "figures"), ("ask", "order")):
+        draft = drafted.renamed(draft, old, new, f"rename {old}")
+    planned = recipes.with_affected(control, drafts.plan(control, draft))
+    assert (planned.changes.changes, planned.waiting, planned.affected) == ((), {}, ())
+    drafts.apply(control, planned)
+    assert control.store.flows.spec("shop") == draft.spec
+    assert joined(control) == plugs
+    assert queues.waiting(control, names()) == dict.fromkeys(names(), 1)
+    undo.undo(control)
+    assert control.store.flows.spec("shop") == before
+    assert joined(control) == plugs
+    assert queues.waiting(control, names()) == dict.fromkeys(names(), 1)

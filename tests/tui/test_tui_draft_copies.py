@@ -126,11 +126,11 @@ def test_a_network_used_as_a_processor_is_copied_and_renamed(home: Home) -> None
         await shown.press("M", "ctrl+u")
         await shown.type("till")
         await shown.press("enter")
-        await shown.until_says("draft: 2 processors added, 1 processor removed")
+        await shown.until_says("draft: 1 processor added, 1 renamed")
         await shown.press("enter")
-        await shown.until_says("Apply this draft?")
-        await shown.press("y")
-        await shown.until_says("network shop applied: 2 added, 0 changed, 1 removed")
+        await shown.until_says(
+            "network shop applied: 1 added, 0 changed, 0 removed, pay renamed to till"
+        )
         found = {
             item.name: item.network for item in recipes.present(home.control, "shop")[0].processors
         }
