@@ -52,16 +52,18 @@ def entered(control: Control, call: Call) -> EntrySocket | None:
     """
     if call.parent or call.plug:
         return None
-    flows, name = control.store.flows, call.socket
+    flows = control.store.flows
+    network, name = renames.present_sockets(control, [call])[call.id]
     try:
-        if flows.processor(owner(name), call.network).spec.original is None:
+        if flows.processor(owner(name), network).spec.original is None:
             return None
-        socket = flows.socket(name, call.network)
+        socket = flows.socket(name, network)
     except (NotFound, InvalidInput):  # a canvas, or a deleted socket
         return None
-    exits = embedding.exits(_with_copies(control, call.network), name)
+    exits = embedding.exits(_with_copies(control, network), name)
     if exits is None or exits == (name,):
         return None
+    exits = renames.with_former(control, network, exits)
     return EntrySocket(**structs.asdict(socket), exits=exits)
 
 

@@ -6,7 +6,7 @@ scheduler moves the messages, and also those that are sent to the old queues aft
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 
 from flowctl.broker.base import Depth, QueueSpec
@@ -99,6 +99,20 @@ def with_present(control: Control, network: str, sockets: Sequence[str]) -> tupl
     return tuple(dict.fromkeys((*sockets, *(name.partition(".")[2] for name in present))))
 
 
+def with_former(control: Control, network: str, sockets: Sequence[str]) -> tuple[str, ...]:
+    """Return sockets of a network, and those of their former names that no other socket has now."""
+    renamings = [event for event in _renamings(control) if event.kind == "queue"]
+    if not renamings:
+        return tuple(sockets)
+    names = {socket.queue: socket.name for socket in control.store.flows.sockets(network)}
+    former = [
+        old.partition(".")[2]
+        for old, (present, _) in _former(renamings, names).items()
+        if names[present] in sockets
+    ]
+    return (*sockets, *sorted({*former} - {*names.values()}))
+
+
 def present_sockets(control: Control, calls: Sequence[Call]) -> dict[CallId, tuple[str, str]]:
     """Return the present network and socket of each call, whose record keeps the names of its time.
 
@@ -135,9 +149,7 @@ def _change(event: Event) -> tuple[str, str]:
     return f"{event.network}.{event.object}", f"{event.network}.{event.note}"
 
 
-def _former(
-    renamings: Sequence[Event], present: Mapping[str, QueueSpec]
-) -> dict[str, tuple[str, datetime]]:
+def _former(renamings: Sequence[Event], present: Iterable[str]) -> dict[str, tuple[str, datetime]]:
     """Return the former names of queues, each with the present name and the time of its change.
 
     A former name that is in use again is omitted.

@@ -41,3 +41,22 @@ def test_a_result_under_a_new_name_is_found(control: Control, is_undone: bool) -
     answer = embedded.outcome(me, socket, [CallId("one")])
     assert answer
     assert (answer.id, answer.body) == ("two", b"7")
+
+
+@pytest.mark.parametrize("exit_name", ["vat-sum.add", "duty-sum.add"])
+def test_the_result_of_a_call_from_before_the_renaming_is_found(
+    control: Control, exit_name: str
+) -> None:
+    me = control.acting("cli", "flowctl test")
+    for spec in (TAX, NetworkSpec(name="kiosk", processors=(VAT,))):
+        apply(me.store, spec)
+    first = finished("one", socket="vat-rate.find", network="kiosk", run_id=RunId("one"))
+    last = finished("two", socket=exit_name, network="kiosk", run_id=RunId("one"), result=b"7")
+    me.store.traffic.commit([first, last])
+    renaming.rename_processor(me, "kiosk/vat", "duty")
+    renaming.rename_network(me, "kiosk", "stall")
+    socket = embedded.entered(me, first.call)
+    assert socket
+    answer = embedded.outcome(me, socket, [CallId("one")])
+    assert answer
+    assert (answer.id, answer.body) == ("two", b"7")
