@@ -300,7 +300,8 @@ class Meter:
             return min(1.0, spent / (self._span * processor.running_cpus))
         mine = self._serving.get(processor.name, ())
         executors = sum(worker.executors for worker in mine)
-        return sum(worker.busy for worker in mine) / executors if executors else None
+        # Executors that are being replaced finish their calls, and are busy but not counted.
+        return min(1.0, sum(worker.busy for worker in mine) / executors) if executors else None
 
     def _flows(self, plugs: Mapping[str, PlugLive]) -> list[PlugRate]:
         return [
