@@ -25,6 +25,7 @@ from flowctl.model.naming import (
     socket_queue,
 )
 from flowctl.model.secret import Secret
+from flowctl.recipe.copied_plugs import waiting_for_all
 from flowctl.recipe.new_names import (
     renamed_comments,
     renamed_plug,
@@ -77,7 +78,7 @@ class Renaming(Repository):
 
         Raises:
             Conflict: the new name is in use, or the processor does not exist any more.
-            Refused: it is a copy, a network that the user cannot see uses it, or values in joins could not follow.
+            Refused: it is a copy, or a network that the user cannot see uses it.
         """
         lock_desired_state(self.database)
         copies = renamed_copies.copies(self.database, network, old, new)
@@ -87,7 +88,7 @@ class Renaming(Repository):
             renamed_copies.follow(self.database, copy)
             self._rename(copy.network, copy.old, copy.new)
         for user in dict.fromkeys(copy.network for copy in copies):
-            renamed_copies.settle(self.database, user)
+            embedded_networks.renew_copies(self.database, user)  # their other plugs
 
     def _rename(self, network: str, old: str, new: str) -> None:
         where = exactly(ProcessorRow, network=network)
@@ -108,12 +109,7 @@ class Renaming(Repository):
             place = exactly(SocketRow, network=network, name=f"{old}.{socket.name}")
             update(self.database, SocketRow, place, **values, **write_stamp(self.database))
         _rename_values(self.database, f"{network}.{old}", f"{network}.{new}")
-        joins = {
-            f"{processor.name}.{socket.name}"
-            for processor in found
-            for socket in processor.spec.sockets
-            if socket.wait_all
-        }
+        joins = waiting_for_all(processor.spec for processor in found)
         names = {}
         for plug in plugs:
             changed_plug = renamed_plug(plug.spec, old, new)
