@@ -29,6 +29,9 @@ POINTS = (
     "trash.returned",  # they are back, the journal still lists them in the trash
     "agent.journaled",  # a worker is about to be spawned
     "agent.spawned",  # a worker runs, its pid is not on record
+    "passwords.offered",  # hosts know the old and the new passwords, the servers the old ones
+    "passwords.database",  # the database has its new password, the broker its old one
+    "passwords.changed",  # both servers have the new passwords, hosts still try the old ones first
 )
 """All points; the tests cover each."""
 

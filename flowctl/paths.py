@@ -27,6 +27,11 @@ class Paths:
     run: Path
     cache: Path
 
+    @property
+    def passwords(self) -> Path:
+        """The file with passwords that replace those in URLs; see `flowctl.passwords`."""
+        return self.data / "passwords.json"
+
     def make(self) -> None:
         """Create the folders, accessible only to this user.
 

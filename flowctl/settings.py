@@ -17,7 +17,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from flowctl import toml_source
+from flowctl import passwords, toml_source
 from flowctl.addresses import broker_address, state_address
 from flowctl.contexts import (
     DEFAULT,
@@ -153,8 +153,10 @@ def load(
     broker = values["broker"] or f"embedded:///{paths.data / 'broker.db'}"
     return Settings(
         paths=paths,
-        state=_address("state", state, origin, state_address),
-        broker=_address("broker", broker, origin, broker_address),
+        state=passwords.renewed(paths.passwords, _address("state", state, origin, state_address)),
+        broker=passwords.renewed(
+            paths.passwords, _address("broker", broker, origin, broker_address)
+        ),
         network=values["network"],
         agent=values["agent"] or socket.gethostname(),
         log_level=_one_of(("debug", "info", "warning", "error"), "log_level", values, origin),

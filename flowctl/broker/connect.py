@@ -6,13 +6,16 @@ from pathlib import Path
 
 from flowctl.broker.base import Broker
 from flowctl.errors import Misconfigured
+from flowctl.passwords import Candidates
 from flowctl.settings import redact
 
 PATIENCE = 15.0
 """Default seconds that a request waits for a connection."""
 
 
-def open_broker(url: str, *, name: str = "", patience: float = PATIENCE) -> Broker:
+def open_broker(
+    url: str, *, name: str = "", patience: float = PATIENCE, passwords: Candidates = tuple
+) -> Broker:
     """Return the broker at `url`; it connects at its first use.
 
     `name` identifies this connection to administrators of the broker. A request fails after
@@ -23,7 +26,7 @@ def open_broker(url: str, *, name: str = "", patience: float = PATIENCE) -> Brok
     """
     scheme = url.partition(":")[0]
     if scheme in {"amqp", "amqps"}:
-        return _open_rabbit(url, name, patience)
+        return _open_rabbit(url, name, patience, passwords)
     if scheme == "embedded":
         return _open_embedded(url, name, patience)
     raise Misconfigured(
@@ -58,7 +61,7 @@ def _open_embedded(url: str, name: str, patience: float) -> Broker:
     return EmbeddedBroker(embedded_path(url), name=name, patience=patience)
 
 
-def _open_rabbit(url: str, name: str, patience: float) -> Broker:
+def _open_rabbit(url: str, name: str, patience: float, passwords: Candidates) -> Broker:
     from flowctl.broker.rabbit.broker import RabbitBroker
 
-    return RabbitBroker(url, name=name, patience=patience)
+    return RabbitBroker(url, name=name, patience=patience, passwords=passwords)

@@ -1,7 +1,9 @@
-"""`host`: install, upgrade and remove flowctl on other hosts over SSH."""
+"""`host`: install, upgrade and remove flowctl on other hosts over SSH, and change their passwords."""
 
 from __future__ import annotations
 
+import os
+import shlex
 from collections.abc import Callable
 from typing import Annotated
 
@@ -15,16 +17,25 @@ from flowctl.cli.lazy import command_app
 from flowctl.cli.output import say, show_table
 from flowctl.cli.parameters import Yes
 from flowctl.cli.session import Session, session_of
+from flowctl.cli.users import Management, check_new, management_address
 from flowctl.clock import SystemClock
 from flowctl.errors import Refused
 from flowctl.model.synonyms import option
 from flowctl.paths import expand
 from flowctl.planning.host_install import RequestedOptions, check_labels
-from flowctl.services import addresses, host_groups, host_install, host_upgrade, secret_values
+from flowctl.services import (
+    addresses,
+    contexts,
+    host_groups,
+    host_install,
+    host_passwords,
+    host_upgrade,
+    secret_values,
+)
 from flowctl.services.addresses import Address
 from flowctl.services.control import Control
 from flowctl.services.host_install import HostOutcome, Tell, WheelSet
-from flowctl.views.hosts import outcomes
+from flowctl.views.hosts import outcomes, passwords
 
 app = command_app(group=True)
 
@@ -140,6 +151,98 @@ def status(
     _show(session, found)
 
 
+@app.command(
+    name="passwd",
+    epilog=(
+        "flowctl host passwd --dry-run\n"
+        "flowctl host passwd --out new.env\n"
+        "flowctl host passwd host7 --account host7"
+    ),
+)
+def passwd(
+    ctx: typer.Context,
+    hosts: Annotated[
+        list[str] | None,
+        typer.Argument(
+            metavar="[HOST]...",
+            help="All hosts that use the passwords (default: all that were installed from here).",
+            autocompletion=complete_host,
+        ),
+    ] = None,
+    account: Annotated[
+        str,
+        typer.Option(
+            "--account",
+            metavar="NAME",
+            help="Account of daemons (default: the users in your URLs).",
+        ),
+    ] = "",
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Check the hosts and the servers; change nothing.")
+    ] = False,
+    force: Annotated[
+        bool, typer.Option("--force", help="Continue even if hosts or daemons will be locked out.")
+    ] = False,
+    out: Annotated[
+        str,
+        typer.Option(
+            "--out", metavar="FILE", help="Write the new URLs to a file that only you can read."
+        ),
+    ] = "",
+    management: Management = "",
+    key: Key = "",
+    path: Path = "",
+    yes: Yes = False,
+) -> None:
+    """Replace the passwords of Postgres and RabbitMQ on the servers, on all hosts and here.
+
+    Nothing is restarted, and no call is interrupted. If the command is interrupted, run it again.
+    """
+    session = session_of(ctx)
+    check_new(out)
+    words = hosts or [address.address for address in addresses.known(session.settings)]
+    with session.control() as control:
+        targets = _targets(control, words, {"key": key, "path": path})
+        change = host_passwords.PasswordChange(
+            control, lambda name, line: say(session.flags, f"{name}: {line}"),
+            account=account, management=management_address(management),
+        )  # fmt: skip
+        found, logins = change.check(targets), " and ".join(change.logins)
+        if change.is_interrupted:
+            say(session.flags, "an earlier change was interrupted; this command completes it")
+        try:
+            if not force:
+                change.check_nobody_left(found)
+            if dry_run:
+                say(session.flags, f"would change the passwords of {logins}")
+                return
+            session.confirm(f"Change the passwords of {logins}?", yes=yes)
+            found = change.run(targets, found, force=force)
+            if not change.is_changed:
+                change.check_nobody_left(found)
+        finally:
+            show_table(passwords(found, SystemClock().now()), session.flags)
+    say(session.flags, f"passwords of {logins} changed")
+    _report_passwords(session, change.urls, found, out)
+
+
+def _report_passwords(
+    session: Session, urls: dict[str, str], found: list[HostOutcome], out: str
+) -> None:
+    """Store new URLs for the user; exit with an error code if hosts do not have them."""
+    for line in host_passwords.update_settings(session.settings, os.environ):
+        say(session.flags, line)
+    if out:
+        lines = [f"FLOWCTL_{name.upper()}={shlex.quote(url)}\n" for name, url in urls.items()]
+        contexts.write_private(out, "".join(lines))
+    if failed := [outcome.host for outcome in found if outcome.error]:
+        say(
+            session.flags,
+            f"not complete on {', '.join(failed)}: repair, then run this command again",
+        )
+        raise typer.Exit(exit_codes.PARTIAL)
+
+
 @app.command(name="remove", epilog="flowctl host remove host2 --purge")
 def remove(
     ctx: typer.Context,
@@ -178,6 +281,7 @@ def _settle(ctx: typer.Context, words: list[str], how: dict[str, str], work: _Wo
         targets = _targets(control, words, how)
         host_install.check_shared(session.settings, targets)
         control.may_write()
+        host_passwords.check_complete(session.settings)
         if own := control.store.accounts.current():
             raise Refused(
                 f"account {own.name} cannot install hosts: they would get its URLs, which daemons cannot use",

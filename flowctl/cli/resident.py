@@ -8,8 +8,11 @@ import typer
 
 from flowctl.cli.lazy import command_app
 from flowctl.cli.output import emit, json_line
+from flowctl.cli.session import read_stdin
 from flowctl.clock import SystemClock
+from flowctl.planning import host_install
 from flowctl.services import host_daemons
+from flowctl.services.host_logins import PasswordRequest
 
 app = command_app(group=True)
 
@@ -24,6 +27,13 @@ def settle() -> None:
 def look() -> None:
     """Print the state of the agent."""
     emit(json_line(host_daemons.look()))
+
+
+@app.command(name="passwd")
+def passwd() -> None:
+    """Carry out the step of a change of passwords that is on stdin."""
+    request = host_install.request(read_stdin(), PasswordRequest)
+    emit(json_line(host_daemons.change_passwords(request)))
 
 
 @app.command(name="leave")

@@ -94,7 +94,7 @@ def add(
     scheduler and api, the output contains environment variables.
     """
     session = session_of(ctx)
-    _check_new(out)
+    check_new(out)
     with session.control() as control:
         account = accounts.new(
             control,
@@ -105,7 +105,7 @@ def add(
             revoked=revoke or (),
             hides_payloads=payloads is Payloads.HIDDEN,
         )
-        context = accounts.add(control, account, _address(management))
+        context = accounts.add(control, account, management_address(management))
     _hand_over(session, account, context, out)
 
 
@@ -167,7 +167,7 @@ def update(
             revoked=tuple(sorted((set(before.revoked) | removed) - added)),
             hides_payloads=payloads is Payloads.HIDDEN if payloads else before.hides_payloads,
         )
-        has_valid_context = accounts.update(control, account, _address(management))
+        has_valid_context = accounts.update(control, account, management_address(management))
     say(session.flags, f"account {name} changed")
     if not has_valid_context:
         say(session.flags, f"it cannot send until it has a new context: flowctl user passwd {name}")
@@ -177,9 +177,9 @@ def update(
 def passwd(ctx: typer.Context, name: Name, out: Out = "", management: Management = "") -> None:
     """Replace the password of an account, and print its new context once."""
     session = session_of(ctx)
-    _check_new(out)
+    check_new(out)
     with session.control() as control:
-        context = accounts.renew_password(control, name, _address(management))
+        context = accounts.renew_password(control, name, management_address(management))
         account = accounts.find(control, name)
     _hand_over(session, account, context, out)
 
@@ -202,7 +202,7 @@ def delete(
     with session.control() as control:
 
         def one(name: str) -> None:
-            accounts.delete(control, name, _address(management))
+            accounts.delete(control, name, management_address(management))
             say(session.flags, f"account {name} deleted")
 
         session.confirm(f"Delete {', '.join(names)}?", yes=yes)
@@ -223,13 +223,13 @@ def _networks(session: Session) -> tuple[str, ...]:
     return tuple(filter(None, session.flags.network.split(",")))
 
 
-def _check_new(out: str) -> None:
+def check_new(out: str) -> None:
     """Refuse an existing file before the password is created that would be written to it."""
     if out and Path(out).exists():
         raise InvalidInput(f"{out} already exists", remedy="choose another file, or delete it")
 
 
-def _address(management: str) -> str:
+def management_address(management: str) -> str:
     """Return the URL of the management API; reject one with a password on the command line."""
     if redact(management) != management and management != os.environ.get("FLOWCTL_MANAGEMENT"):
         raise InvalidInput(

@@ -118,6 +118,18 @@ def answer(text: str, kind: type[decoding.T]) -> decoding.T:
         raise Refused(f"unreadable answer from the host: {lines[-1][:200]!r}") from error
 
 
+def request(content: bytes, kind: type[decoding.T]) -> decoding.T:
+    """Return a request that a host has received.
+
+    Raises:
+        InvalidInput: it is incomplete; the error does not quote it, as it may contain passwords.
+    """
+    try:
+        return decoding.decode(content, kind)
+    except msgspec.MsgspecError:
+        raise InvalidInput("the request is incomplete", remedy="try again") from None
+
+
 def check_python(found: HostFacts) -> None:
     """Refuse a host with an unsupported python.
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import os
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import fields
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -114,6 +114,30 @@ def use(settings: Settings, name: str) -> None:
             del file["context"]
 
     _rewrite(settings.paths.config, change)
+
+
+def change_urls(config: Path, change: Callable[[str], str]) -> bool:
+    """Apply a function to the URLs in a configuration file; return whether one has changed.
+
+    Raises:
+        Misconfigured: the file cannot be read or written.
+    """
+
+    def places(document: Mapping[str, Any]) -> list[tuple[Any, str]]:
+        tables = [document, *document.get("contexts", {}).values()]
+        return [(table, name) for table in tables for name in ("state", "broker") if name in table]
+
+    found = [str(table[name]) for table, name in places(toml_source.read(config).document)]
+    changed = {url: new for url in found if (new := change(url)) != url}
+
+    def write(file: TOMLDocument) -> None:
+        for table, name in places(file):
+            if table[name] in changed:
+                table[name] = changed[table[name]]
+
+    if changed:
+        _rewrite(config, write)
+    return bool(changed)
 
 
 def values(context: Context) -> dict[str, str | bool]:

@@ -10,10 +10,12 @@ import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import TYPE_CHECKING, cast
 
 from msgspec import structs
 
+from flowctl import passwords
 from flowctl.clock import Clock, SystemClock
 from flowctl.errors import Denied, StateUnavailable
 from flowctl.forking import Lock, ProcessBound
@@ -174,7 +176,8 @@ def open_control(
     from flowctl.state.store import open_store
 
     clock = clock or SystemClock()
-    store = open_store(settings.state, clock=clock)
+    newer = partial(passwords.listed, settings.paths.passwords, settings.state)
+    store = open_store(settings.state, clock=clock, passwords=newer)
     door = LazyBroker(lambda: _open_broker(settings, name, patience, store, clock))
     try:
         yield Control(settings, store, door, clock)
@@ -188,7 +191,8 @@ def _open_broker(
 ) -> Broker:
     from flowctl.broker.connect import open_broker
 
-    broker = open_broker(settings.broker, name=name, patience=patience)
+    newer = partial(passwords.listed, settings.paths.passwords, settings.broker)
+    broker = open_broker(settings.broker, name=name, patience=patience, passwords=newer)
     if settings.shared:
         from flowctl.broker.rabbit.address import is_by_network
         from flowctl.services.requested_queues import RequestedQueues

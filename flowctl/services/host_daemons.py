@@ -18,17 +18,19 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
-from flowctl import decoding
+from flowctl import decoding, passwords
 from flowctl.clock import Clock
 from flowctl.credentials import SECRET_KEYS, SERVERS, STORE
 from flowctl.errors import Refused
 from flowctl.planning import host_install
 from flowctl.planning.host_install import HostConfig
-from flowctl.services import local_daemons, systemd_units, waiting
+from flowctl.services import host_logins, local_daemons, systemd_units, waiting
+from flowctl.services.host_logins import HostFiles, PasswordAnswer, PasswordRequest
 from flowctl.settings import Settings, load
 
 KEPT = tuple(Path(f"/var/{place}/flowctl") for place in ("lib", "cache", "log"))
 """The directories that the daemons write to under systemd."""
+_SERVICE_PASSWORDS = KEPT[0] / "data" / "passwords.json"
 _GRACE = 45.0
 
 
@@ -72,6 +74,8 @@ def settle(clock: Clock) -> Resident:
     changed |= _install_keys(release / host_install.SECRET_KEYS, place)
     # Write the configuration before the start, so that a failed start can be inspected and repeated.
     begun.touch()
+    if before:
+        _pass_on_passwords(before, order, _files(order, place).passwords)
     (release / host_install.ORDER).replace(place / host_install.ORDER)
     _point(place / host_install.CURRENT, release)
     if _by_systemd():
@@ -90,9 +94,7 @@ def look() -> Resident:
         Refused: none was installed.
     """
     release = Path(sys.prefix).resolve()
-    order = _order(release.parent)
-    if order is None:
-        raise Refused("flowctl host has installed nothing here", remedy="flowctl host install HOST")
+    order = _required_order(release.parent)
     if _by_systemd():
         unit = next(
             unit
@@ -110,6 +112,20 @@ def look() -> Resident:
     return Resident(agent=name, keeper=keeper, release=release.name, pid=pid, sentence=sentence)
 
 
+def change_passwords(request: PasswordRequest) -> PasswordAnswer:
+    """Carry out a step of `flowctl host passwd`.
+
+    Raises:
+        Refused: nothing was installed, or the step is impossible.
+    """
+    place = Path(sys.prefix).resolve().parent
+    files = _files(_required_order(place), place)
+    try:
+        return host_logins.run(request, files, _workers(place).values())
+    except OSError as error:
+        raise Refused(f"cannot change {error.filename or place}: {error.strerror}") from error
+
+
 def leave(clock: Clock, *, purge: bool) -> RemovableFiles:
     """Stop the daemons and all their workers, and return what can be removed."""
     place = Path(sys.prefix).resolve().parent
@@ -120,10 +136,11 @@ def leave(clock: Clock, *, purge: bool) -> RemovableFiles:
         systemd_units.uninstall((*programs, systemd_units.PODMAN))
         if not any(unit.installed for unit in systemd_units.status()):
             ours += [STORE / f"flowctl.{name}" for name in (*SERVERS, SECRET_KEYS)]
-            ours += KEPT if purge else ()
+            ours += KEPT if purge else [_SERVICE_PASSWORDS]
     elif order:
         paths = _settings(order, place).paths
         local_daemons.stop(paths, local_daemons.alive(paths), clock)
+        ours.append(paths.passwords)
     _end_workers(place, clock)
     ours += [place / host_install.HOME] if purge else []
     ours += [path for path in place.iterdir() if host_install.is_release(path.name)]
@@ -143,6 +160,28 @@ def _install_keys(sent: Path, place: Path) -> bool:
     _write_private(target, "".join(f"{key}\n" for key in keys))
     sent.unlink()
     return len(keys) > len(known)
+
+
+def _files(order: HostConfig, place: Path) -> HostFiles:
+    if _by_systemd():
+        return HostFiles(place, _SERVICE_PASSWORDS, STORE)
+    return HostFiles(place, _settings(order, place).paths.passwords, None)
+
+
+def _pass_on_passwords(before: HostConfig, order: HostConfig, file: Path) -> None:
+    """Give changed passwords to the workers, which are not restarted."""
+    for old, new in ((before.state, order.state), (before.broker, order.broker)):
+        password = passwords.password_of(new)
+        is_same_user = passwords.login_of(old) == passwords.login_of(new) != ""
+        if is_same_user and password != passwords.password_of(old) and file.parent.is_dir():
+            passwords.replace(file, old, password)
+
+
+def _required_order(place: Path) -> HostConfig:
+    order = _order(place)
+    if order is None:
+        raise Refused("flowctl host has installed nothing here", remedy="flowctl host install HOST")
+    return order
 
 
 def _by_systemd() -> bool:
@@ -229,24 +268,28 @@ def _prune(place: Path, kept: set[Path]) -> None:
 def _end_workers(place: Path, clock: Clock) -> None:
     """End workers that are still running without their agent, first with SIGTERM."""
 
-    def left() -> list[int]:
-        own = (os.getpid(), os.getppid())
-        return [
-            pid
-            for pid, words in _processes()
-            if "agentd.worker" in words and words[0].startswith(f"{place}/") and pid not in own
-        ]
-
     def gone() -> waiting.ConditionState:
         late = clock.monotonic() > deadline
-        return waiting.ConditionState(late or not left(), "workers finish their running calls")
+        return waiting.ConditionState(
+            late or not _workers(place), "workers finish their running calls"
+        )
 
     deadline = clock.monotonic() + _GRACE
     for number in (signal.SIGTERM, signal.SIGKILL):
-        for pid in left():
+        for pid in _workers(place):
             with suppress(ProcessLookupError):
                 os.kill(pid, number)
         waiting.until(gone, clock)
+
+
+def _workers(place: Path) -> dict[int, str]:
+    """Return the interpreter of each worker of an installation, by pid."""
+    own = (os.getpid(), os.getppid())
+    return {
+        pid: words[0]
+        for pid, words in _processes()
+        if "agentd.worker" in words and words[0].startswith(f"{place}/") and pid not in own
+    }
 
 
 def _processes() -> Iterator[tuple[int, list[str]]]:

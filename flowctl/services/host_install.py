@@ -234,7 +234,7 @@ def status(control: Control, host: Address, tell: Tell) -> HostOutcome:
         NotFound: it is not installed there.
     """
     with reach(host.address, key=host.key, tell=tell) as shell:
-        found = _installed(shell, host)
+        found = installed(shell, host)
         there = _look(shell, f"{found.path}/{host_install.CURRENT}")
     agent = _agent(control, there.agent)
     return HostOutcome(
@@ -252,7 +252,7 @@ def remove(control: Control, host: Address, tell: Tell, *, purge: bool) -> HostO
     """
     control.may_write()
     with reach(host.address, key=host.key, tell=tell) as shell:
-        found = _installed(shell, host)
+        found = installed(shell, host)
         current = f"{found.path}/{host_install.CURRENT}/bin/flowctl"
         there = _look(shell, f"{found.path}/{host_install.CURRENT}")
         if there.pid:
@@ -279,7 +279,12 @@ def _ask(shell: Shell, host: Address) -> HostFacts:
     )
 
 
-def _installed(shell: Shell, host: Address) -> HostFacts:
+def installed(shell: Shell, host: Address) -> HostFacts:
+    """Return the facts about a host that has flowctl.
+
+    Raises:
+        NotFound: it is not installed there.
+    """
     found = _ask(shell, host)
     if not found.release:
         raise NotFound(

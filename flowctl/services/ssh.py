@@ -149,6 +149,28 @@ class Shell:
             raise Refused(message, remedy=remedy)
         return str(done.stdout)
 
+    def ask(self, words: Sequence[str], content: bytes) -> str:
+        """Run a command with secrets on its stdin, and return its output.
+
+        Raises:
+            Refused: it failed.
+            TimedOut: it did not end in time.
+        """
+        try:
+            done = subprocess.run(
+                [*self._program, shlex.join(words)], input=content, capture_output=True,
+                timeout=QUICK, check=False,
+            )  # fmt: skip
+        except subprocess.TimeoutExpired as error:
+            raise TimedOut(f"no result after {QUICK:g} s: {shlex.join(words)[:80]}") from error
+        output, errors = (text.decode(errors="replace") for text in (done.stdout, done.stderr))
+        if done.returncode == _LOST:
+            raise _lost(errors)
+        if done.returncode:
+            message, remedy = reason(errors.splitlines(), output, done.returncode)
+            raise Refused(message, remedy=remedy)
+        return output
+
     def send(self, content: bytes, path: str) -> None:
         """Write a file atomically, readable by its owner only."""
         aside = f"{path}.new"

@@ -114,6 +114,22 @@ class Accounts(Repository):
         cursor.execute("SELECT flowctl_set_password(%s, %s)", (name, verifier))
 
     @writing
+    def set_own_password(self, password: str) -> None:
+        """Set the password of the role that logged in; its connections stay open."""
+        cursor = self.database.cursor()
+        (name,) = self.database.execute("SELECT session_user").fetchone()
+        verifier = self.database.driver.verifier(cursor, name, password)
+        cursor.execute("ALTER ROLE SESSION_USER PASSWORD %s", (verifier,))
+
+    @reading
+    def hosts(self) -> list[tuple[str, str]]:
+        """Return the name of each account of agents with each host that has reported with it."""
+        query = (
+            "SELECT split_part(name, '/', 2), holder FROM lease WHERE starts_with(name, 'host/')"
+        )
+        return list(self.database.execute(query).fetchall()) if self._is_served else []
+
+    @writing
     def delete(self, name: str) -> None:
         """Delete an account with its login role, and close its connections.
 

@@ -29,6 +29,7 @@ from flowctl.errors import (
     StateUnavailable,
 )
 from flowctl.forking import sever
+from flowctl.passwords import Candidates
 from flowctl.settings import redact
 from flowctl.state.account_errors import explained
 from flowctl.state.drivers import PATIENCE, Channel, Driver, DriverError, Kind, Mode, Rows
@@ -120,7 +121,7 @@ class PostgresDriver(Driver):
     now = "(extract(epoch from clock_timestamp()) * 1000000)::bigint"
     migration_lock = "SELECT pg_advisory_xact_lock(7019270101)"
 
-    def __init__(self, url: str) -> None:
+    def __init__(self, url: str, passwords: Candidates = tuple) -> None:
         try:
             import psycopg2
         except ImportError as error:
@@ -133,6 +134,7 @@ class PostgresDriver(Driver):
         self.place = redact(url)
         self._watch = StatementTimeout()
         self._dsn = self._options(url)
+        self._passwords = passwords
 
     def _options(self, url: str) -> dict[str, Any]:
         from psycopg2.extensions import parse_dsn
@@ -154,12 +156,24 @@ class PostgresDriver(Driver):
 
     def connect(self) -> Any:
         """Return a new connection in autocommit."""
-        connection = self._driver.connect(**self._dsn | self._in_time())
+        connection = self._log_in(self._dsn | self._in_time())
         connection.autocommit = True
         # A pooler may reuse a session that still listens: its notifications would accumulate.
         connection.notifies = deque(maxlen=0)
         self._watch.attach(socket.socket(fileno=os.dup(connection.fileno())))
         return connection
+
+    def _log_in(self, options: dict[str, Any]) -> Any:
+        """Connect with the first password that the server accepts."""
+        *earlier, last = [options | {"password": text} for text in self._passwords()] or [options]
+        for attempt in earlier:
+            try:
+                return self._driver.connect(**attempt)
+            except self._driver.OperationalError as error:
+                # A refusal has no code, and its text depends on the language of the server.
+                if "timeout expired" in str(error):
+                    raise
+        return self._driver.connect(**last)
 
     def _in_time(self) -> dict[str, Any]:
         """Return the option that limits connecting to the deadline of the caller."""
@@ -229,7 +243,7 @@ class PostgresDriver(Driver):
 
     def listen(self) -> Channel:
         """Open a separate connection: the store's may belong to a pooler."""
-        return _Notifications(self._driver.connect(**self._dsn))
+        return _Notifications(self._log_in(self._dsn))
 
     def fate(self, cursor: Any, transaction: str) -> bool | None:
         """Query the commit log of the server."""

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 from flowctl.clock import Clock, SystemClock
 from flowctl.errors import Misconfigured, SchemaMismatch
 from flowctl.forking import Lock
+from flowctl.passwords import Candidates
 
 if TYPE_CHECKING:
     from flowctl.state.accounts import Accounts
@@ -66,7 +67,7 @@ def _repository(module: str, name: str) -> Any:
     return _once(make)
 
 
-def open_store(url: str, *, clock: Clock | None = None) -> Store:
+def open_store(url: str, *, clock: Clock | None = None, passwords: Candidates = tuple) -> Store:
     """Return the store at a URL; it connects at its first use, and never migrates automatically.
 
     Raises:
@@ -77,7 +78,7 @@ def open_store(url: str, *, clock: Clock | None = None) -> Store:
             f'"{url.partition(":")[0]}" is not a supported kind of database',
             remedy="begin the URL with sqlite:// or postgresql://",
         )
-    return Store(url, clock or SystemClock())
+    return Store(url, clock or SystemClock(), passwords)
 
 
 class Store:
@@ -87,10 +88,11 @@ class Store:
     is not migrated.
     """
 
-    def __init__(self, url: str, clock: Clock) -> None:
+    def __init__(self, url: str, clock: Clock, passwords: Candidates = tuple) -> None:
         self.opening = Lock()
         self._url = url
         self._clock = clock
+        self._passwords = passwords
         self._limited: dict[tuple[str, ...], Store] = {}
 
     flows: Flows = _repository("flows", "Flows")
@@ -219,7 +221,7 @@ class Store:
         else:
             from flowctl.state.postgres import PostgresDriver
 
-            driver = PostgresDriver(self._url)
+            driver = PostgresDriver(self._url, self._passwords)
         from flowctl.state.database import Database
         from flowctl.state.schema import wanted
 

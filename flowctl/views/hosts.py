@@ -66,3 +66,11 @@ OUTCOMES = (
     Field("said", show=short(80), title="MESSAGE"),
 )
 outcomes = partial(build, "hosts", OUTCOMES, name=lambda row: str(row.host))
+
+PASSWORDS = (
+    Field("host"),
+    Field("done", title="PASSWORDS"),
+    Field("agent"),
+    Field("said", show=short(80), title="MESSAGE"),
+)
+passwords = partial(build, "hosts", PASSWORDS, name=lambda row: str(row.host))

@@ -33,6 +33,7 @@ from flowctl.clock import time_left
 from flowctl.errors import BrokerDenied, BrokerUnavailable, PublishFailed, QueueMismatch
 from flowctl.model.ids import CallId, RunId, new_id
 from flowctl.model.messages import Message, Outgoing
+from flowctl.passwords import Candidates
 from flowctl.settings import redact
 
 ANSWER = 15.0
@@ -59,7 +60,14 @@ class RabbitBroker:
     An administrative question waits `patience` seconds for a connection, then longer for an answer.
     """
 
-    def __init__(self, url: str, *, name: str = "", patience: float = LONG_ANSWER) -> None:
+    def __init__(
+        self,
+        url: str,
+        *,
+        name: str = "",
+        patience: float = LONG_ANSWER,
+        passwords: Candidates = tuple,
+    ) -> None:
         self._patience = patience
         name = name or f"flowctl-{new_id()[-8:]}"
         self._place = redact(url)
@@ -67,7 +75,9 @@ class RabbitBroker:
             parameters_of(url, f"{name} {use}") for use in ("publish", "consume", "admin")
         ]
         self._loop = Loop(name)
-        self._links = [RabbitConnection(self._loop, one, self._place) for one in parameters]
+        self._links = [
+            RabbitConnection(self._loop, one, self._place, passwords) for one in parameters
+        ]
         self._publish_link, self._consume_link, self._admin_link = self._links
         self._topology = Topology(self._publish_link, by_network=is_by_network(url))
         self._publisher = Publisher(self._loop, self._publish_link, self._topology)

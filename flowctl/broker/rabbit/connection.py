@@ -30,6 +30,7 @@ from flowctl.broker.rabbit.loop import Loop
 from flowctl.broker.rabbit.wire import Connection
 from flowctl.clock import Clock, SystemClock
 from flowctl.errors import BrokerUnavailable
+from flowctl.passwords import Candidates
 
 SILENCE = 20.0
 """Seconds without a byte after which a connection counts as dead."""
@@ -47,7 +48,9 @@ _log = logging.getLogger(__name__)
 class RabbitConnection:
     """One connection; `on_up` and `on_down` are called in the loop's thread."""
 
-    def __init__(self, loop: Loop, parameters: pika.URLParameters, place: str) -> None:
+    def __init__(
+        self, loop: Loop, parameters: pika.URLParameters, place: str, passwords: Candidates = tuple
+    ) -> None:
         self.connection: Any = None
         """The open connection, or None."""
         self.blocked = ""
@@ -56,6 +59,9 @@ class RabbitConnection:
         self.on_down: list[Callable[[str], None]] = []
         self.on_blocked: list[Callable[[], None]] = []
         self._loop, self._parameters, self._place = loop, parameters, place
+        self._passwords = passwords
+        self._untried: list[str] = []
+        """Passwords to try at once if the broker refuses the present attempt."""
         self._clock: Clock = SystemClock()
         self._attempt: Any = None
         self._timer: Any = None
@@ -124,6 +130,13 @@ class RabbitConnection:
 
     def _connect(self) -> None:
         self._timer = None
+        self._untried = list(self._passwords())
+        self._log_in()
+
+    def _log_in(self) -> None:
+        login = self._parameters.credentials
+        if self._untried and isinstance(login, pika.PlainCredentials):
+            login.password = self._untried.pop(0)
         if self._is_opened:
             self._attempt = Connection(
                 self._parameters,
@@ -150,8 +163,11 @@ class RabbitConnection:
 
     def _failed(self, connection: Any, error: BaseException) -> None:
         if connection is self._attempt:
-            self._attempt = None
-            self._lost(read_loss(error))
+            self._attempt, loss = None, read_loss(error)
+            if loss.denied and self._untried and self._is_opened:
+                self._log_in()
+            else:
+                self._lost(loss)
 
     def _closed(self, connection: Any, error: BaseException) -> None:
         if connection is not self.connection:

@@ -11,7 +11,7 @@ from msgspec import Struct
 from flowctl.broker.rabbit.address import tls_files
 from flowctl.broker.rabbit.arguments import UNTRUSTED, network_exchange
 from flowctl.broker.rabbit.permissions import RESERVED, permissions_of
-from flowctl.errors import BrokerDenied, BrokerUnavailable, Conflict, InvalidInput
+from flowctl.errors import BrokerDenied, BrokerUnavailable, Conflict, InvalidInput, NotFound
 from flowctl.model.access import Account
 
 PORTS = {"amqp": ("http", 15672), "amqps": ("https", 15671)}
@@ -104,6 +104,21 @@ class RabbitAccounts:
         tags = [_MARK, *([_ADMINISTRATOR] if granted.is_administrator else [])]
         self._put_user(account.name, login, tags)
         self._permit(account.name, **{key: getattr(granted, key) for key in _PATTERNS})
+
+    def tags_of(self, name: str) -> list[str]:
+        """Return the tags of any user.
+
+        Raises:
+            NotFound: the server does not store it, as with users of LDAP.
+        """
+        user = self._ask("GET", "users", name)
+        if user is None:
+            raise NotFound("RabbitMQ user", name, remedy="rabbitmqctl list_users")
+        return _tags(user)
+
+    def set_password(self, name: str, password: str) -> None:
+        """Set the password of any user; its tags, permissions and connections stay."""
+        self._put_user(name, {"password": password}, self.tags_of(name))
 
     def delete(self, name: str) -> None:
         """Delete a user, if there is one; the server closes its connections."""

@@ -87,7 +87,8 @@ def flowctl(tmp_path: Path) -> Command:
 
 
 def test_every_command_with_a_dry_run_is_tried() -> None:
-    assert dry() == list(EXAMPLES)
+    # `host passwd` needs servers and hosts: tests/acceptance/test_host_passwords.py tries it.
+    assert [name for name in dry() if name != "host passwd"] == list(EXAMPLES)
 
 
 @pytest.mark.parametrize(
