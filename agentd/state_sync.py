@@ -137,7 +137,7 @@ class StateSync(threading.Thread):
     def _run_once(self, control: Control) -> None:
         try:
             if self._outage:
-                _check_schema(control)
+                control.store.check_compatible()
             self._write_updates(control)
             self._read_assignments(control)
         except (StateUnavailable, SchemaMismatch, Misconfigured) as error:
@@ -235,19 +235,6 @@ def _requested(control: Control, name: str) -> Desired:
     except NotFound:
         return Desired.RUNNING
     return agent.requested_status
-
-
-def _check_schema(control: Control) -> None:
-    """Check that the database has all tables and columns of this version.
-
-    A newer schema has more. Hosts are upgraded one after the other, and may return to an earlier version.
-
-    Raises:
-        SchemaMismatch: the schema is older.
-    """
-    found, wanted = control.store.schema()
-    if found < wanted:
-        raise SchemaMismatch(found, wanted)
 
 
 def _key(update: Update) -> tuple[object, ...]:

@@ -79,7 +79,7 @@ class Daemon:
         """Run until `stop` is called.
 
         Raises:
-            SchemaMismatch: the database is newer than this program.
+            SchemaMismatch: a later migration of the database excludes this program.
         """
         self._wait_for_schema()
         self._set_timer()
@@ -194,7 +194,7 @@ class Daemon:
     def _wait_for_schema(self) -> None:
         while not self._stopping:
             try:
-                database.make_ready(self._control)
+                database.make_ready(self._control, allow_newer=True)
             except SchemaMismatch as error:
                 if error.found > error.wanted:
                     raise

@@ -142,7 +142,7 @@ def status(
     """Show the state of flowctl on hosts."""
     session = session_of(ctx)
     words = hosts or [address.address for address in addresses.known(session.settings)]
-    with session.control() as control:
+    with session.control(allow_newer=True) as control:
         targets = _targets(control, words, {"key": key, "path": path})
         with _progress(session, targets) as progress:
             found = _each(
@@ -201,7 +201,7 @@ def passwd(
     session = session_of(ctx)
     check_new(out)
     words = hosts or [address.address for address in addresses.known(session.settings)]
-    with session.control() as control:
+    with session.control(allow_newer=True) as control:
         targets = _targets(control, words, {"key": key, "path": path})
         change = host_passwords.PasswordChange(
             control, lambda name, line: say(session.flags, f"{name}: {line}"),
@@ -259,7 +259,7 @@ def remove(
     Files that flowctl did not install are kept.
     """
     session = session_of(ctx)
-    with session.control() as control:
+    with session.control(allow_newer=True) as control:
         targets = _targets(control, hosts, {"key": key, "path": path})
         names = ", ".join(target.name for target in targets)
         session.confirm(f"Remove flowctl from {names}?", yes=yes)
@@ -277,7 +277,7 @@ def remove(
 def _settle(ctx: typer.Context, words: list[str], how: dict[str, str], work: _Work) -> None:
     """Install or upgrade hosts, and record their addresses."""
     session = session_of(ctx)
-    with session.control() as control:
+    with session.control(allow_newer=True) as control:
         targets = _targets(control, words, how)
         host_install.check_shared(session.settings, targets)
         control.may_write()

@@ -36,11 +36,13 @@ class Session:
         return load(overrides={"network": self.flags.network, "context": self.flags.context})
 
     @contextmanager
-    def control(self, *, migrate: bool = False, timeout: float = 0.0) -> Iterator[Control]:
+    def control(
+        self, *, migrate: bool = False, timeout: float = 0.0, allow_newer: bool = False
+    ) -> Iterator[Control]:
         """Open the control; create an embedded database if it does not exist.
 
         With `migrate`, migrate the database first. `timeout` limits all operations together, in
-        seconds; 0 means no limit.
+        seconds; 0 means no limit. `allow_newer` accepts a schema with which daemons of this version work.
         """
         from flowctl.services import database
 
@@ -52,7 +54,7 @@ class Session:
         ):
             if migrate:
                 database.migrate(control)
-            database.make_ready(control)
+            database.make_ready(control, allow_newer=allow_newer)
             typed = os.fsencode(shlex.join(["flowctl", *sys.argv[1:]]))
             yield control.acting("cli", typed.decode(errors="replace"))
 

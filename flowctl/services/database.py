@@ -8,8 +8,10 @@ from typing import Any
 from flowctl.services.control import Control
 
 
-def make_ready(control: Control) -> None:
+def make_ready(control: Control, *, allow_newer: bool = False) -> None:
     """Check the schema; create it in an empty local database.
+
+    With `allow_newer`, later migrations are accepted unless they exclude this program.
 
     Raises:
         SchemaMismatch: the database is older or newer than this program.
@@ -17,7 +19,10 @@ def make_ready(control: Control) -> None:
     found, _ = control.store.schema()
     if found == 0 and control.settings.state.startswith("sqlite:"):
         control.store.migrate()
-    control.store.check_schema()
+    if allow_newer:
+        control.store.check_compatible()
+    else:
+        control.store.check_schema()
 
 
 def migrate(control: Control) -> list[str]:

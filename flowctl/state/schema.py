@@ -1,6 +1,9 @@
 """The schema: numbered, immutable migrations in migrations/, applied under a lock.
 
 All pending migrations run in one transaction, so a database is never between two versions.
+
+Daemons of earlier versions keep running on a migrated database, and may start on it. A migration after which
+they cannot has the oldest schema version whose programs can in its name: `0031_split_calls_needs_0030.sql`.
 """
 
 from __future__ import annotations
@@ -20,6 +23,7 @@ from flowctl.state.fields import micros
 from flowctl.state.tables import Table, table_name
 
 _FILE = re.compile(r"(\d{4})_\w+\.sql")
+_NEEDS = re.compile(r"_needs_(\d{4})\.sql$")
 _FOLDER = Path(__file__).parent / "migrations"
 _VERSIONS = "schema_version"
 
@@ -44,6 +48,16 @@ def wanted() -> int:
     return migrations()[-1][0]
 
 
+def needs(name: str) -> int:
+    """Return the oldest schema version whose programs work after a migration; 0 if all do.
+
+    >>> needs("0031_split_calls_needs_0030.sql"), needs("0016_tokens.sql")
+    (30, 0)
+    """
+    found = _NEEDS.search(name)
+    return int(found[1]) if found else 0
+
+
 _REVISION = "SELECT value FROM counter WHERE name = 'revision'"
 
 
@@ -63,6 +77,14 @@ class Schema(Repository):
     def version(self) -> tuple[int, int]:
         """Return the present version (0 if there is none) and the required one."""
         return self._version(), wanted()
+
+    @snapshot
+    def is_compatible(self) -> bool:
+        """Return whether the schema has all that this program needs, and no change that excludes it."""
+        if self._version() < wanted():
+            return False
+        names = self.database.execute(f"SELECT name FROM {_VERSIONS}").fetchall()
+        return all(needs(name) <= wanted() for (name,) in names)
 
     @writing
     def drop(self) -> None:

@@ -170,6 +170,18 @@ class Store:
         if found != wanted:
             raise SchemaMismatch(found, wanted)
 
+    def check_compatible(self) -> None:
+        """Check the schema version for a daemon, which also works with a newer one that only added things.
+
+        Raises:
+            SchemaMismatch: the schema is older, or a later migration excludes this program.
+        """
+        try:
+            self.check_schema()
+        except SchemaMismatch as error:
+            if error.found < error.wanted or not self._schema.is_compatible():
+                raise
+
     def revision(self) -> int:
         """Return a number that increases with every change of the desired state."""
         return self._schema.revision()

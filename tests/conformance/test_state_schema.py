@@ -51,6 +51,23 @@ def test_many_migrate_at_once_and_one_does_it(fresh_url: str) -> None:
     assert sorted(map(bool, done)) == [False, False, False, True]
 
 
+def test_daemons_accept_a_newer_schema_unless_it_excludes_them(fresh_url: str) -> None:
+    store = open_store(fresh_url)
+    with pytest.raises(SchemaMismatch):
+        store.check_compatible()
+    store.migrate()
+    _, wanted = store.schema()
+    row = "INSERT INTO schema_version VALUES ({0}, '{0:04}_{1}.sql', 0)"
+    _execute(store, row.format(wanted + 1, "notes"))
+    _execute(store, row.format(wanted + 2, f"drop_needs_{wanted:04}"))
+    store.check_compatible()
+    _execute(store, row.format(wanted + 3, f"split_needs_{wanted + 1:04}"))
+    _execute(store, row.format(wanted + 4, "notes"))
+    with pytest.raises(SchemaMismatch, match=f"has schema version {wanted + 4}"):
+        store.check_compatible()
+    store.close()
+
+
 def test_a_newer_schema_is_refused(fresh_url: str) -> None:
     store = open_store(fresh_url)
     store.migrate()

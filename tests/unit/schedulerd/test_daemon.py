@@ -138,11 +138,10 @@ def test_it_runs_until_it_is_stopped(control, daemon, beat, declare):
     assert successor.leadership.term() == 2
 
 
-def test_it_refuses_a_newer_database(control, daemon, monkeypatch):
-    def newer():
-        raise SchemaMismatch(9, 1)
-
-    monkeypatch.setattr(control.store, "check_schema", newer)
+def test_it_refuses_a_database_whose_migration_excludes_it(control, daemon, monkeypatch):
+    _, wanted = control.store.schema()
+    monkeypatch.setattr("flowctl.state.schema.wanted", lambda: wanted - 1)
+    monkeypatch.setattr("flowctl.state.schema.needs", lambda _name: wanted)
     with pytest.raises(SchemaMismatch):
         daemon.run()
 
