@@ -47,6 +47,8 @@ class Resident(Struct, frozen=True, kw_only=True):
     """Its last status line."""
     anew: bool = False
     """Whether it has just been started."""
+    scheduler_error: str = ""
+    """The last words of the scheduler, if the host should run one and does not."""
 
 
 class RemovableFiles(Struct, frozen=True, kw_only=True):
@@ -109,7 +111,21 @@ def look() -> Resident:
         sentence = local_daemons.last_words(agent) if agent else "it has never been started"
     keeper = "systemd" if _by_systemd() else "nobody"
     name = socket.gethostname()
-    return Resident(agent=name, keeper=keeper, release=release.name, pid=pid, sentence=sentence)
+    return Resident(
+        agent=name, keeper=keeper, release=release.name, pid=pid, sentence=sentence,
+        scheduler_error=_scheduler_error(order, release.parent) if order.scheduler else "",
+    )  # fmt: skip
+
+
+def _scheduler_error(order: HostConfig, place: Path) -> str:
+    if _by_systemd():
+        name = systemd_units.unit_name("schedulerd")
+        runs = any(unit.name == name and unit.active == "active" for unit in systemd_units.status())
+        return "" if runs else systemd_units.last_words("schedulerd")
+    for member in local_daemons.recorded(_settings(order, place).paths):
+        if member.program == "schedulerd":
+            return "" if local_daemons.is_alive(member) else local_daemons.last_words(member)
+    return "it has never been started"
 
 
 def change_passwords(request: PasswordRequest) -> PasswordAnswer:

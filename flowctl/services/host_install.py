@@ -227,6 +227,16 @@ def activate(
     return began, agent
 
 
+def check_scheduler(shell: Shell, folder: str) -> None:
+    """Check that the scheduler of a host runs; one that waits for its turn is not in the database.
+
+    Raises:
+        Refused: it has ended.
+    """
+    if said := _look(shell, folder).scheduler_error:
+        raise Refused(f"the scheduler ended: {said}", remedy="flowctl doctor on that host")
+
+
 def status(control: Control, host: Address, tell: Tell) -> HostOutcome:
     """Return the state of flowctl on a host.
 

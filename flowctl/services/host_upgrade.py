@@ -2,8 +2,8 @@
 
 First the new version is installed beside the active one on all hosts at once, which changes nothing that
 runs. Then one host after the other is switched to it and checked. The first failure ends the upgrade, so at
-most one host is ever without a working agent. Hosts with a scheduler are the last: it may not start again
-with the earlier version, because the database has been migrated.
+most one host is ever without a working agent. Hosts with a scheduler are the last: the cluster
+needs one, and after some migrations it cannot start again with the earlier version.
 """
 
 from __future__ import annotations
@@ -110,8 +110,10 @@ class Upgrade:
             began, agent = host_install.activate(
                 self._control, shell, prepared.found, release, prepared.order
             )
-        if began.anew:
-            agent = await_health(self._control, agent, before)
+            if began.anew:
+                agent = await_health(self._control, agent, before)
+            if prepared.order.scheduler:
+                host_install.check_scheduler(shell, f"{prepared.found.path}/{release}")
         return host_install.outcome(host, "upgraded" if began.anew else "unchanged", began, agent)
 
 

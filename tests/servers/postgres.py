@@ -108,6 +108,20 @@ class PostgresServer:
         """Execute SQL as the owner of the server and return what psql prints, bare."""
         return self._run("psql", "-XAtq", "-h", "127.0.0.1", "-p", str(self.port), "-U", "flow", "-d", database, "-c", sql)  # fmt: skip
 
+    def require_tls(self, authority: Path, certificate: Path, key: Path) -> None:
+        """Before `start`: require TLS, a client certificate and a password of all roles but `flow`."""
+        files = {"ssl_ca_file": authority, "ssl_cert_file": certificate, "ssl_key_file": key}
+        with (self.folder / "data/postgresql.conf").open("a") as config:
+            config.write("ssl = on\nlog_statement = ddl\n")
+            for name, file in files.items():
+                copy = shutil.copy(file, self.folder)
+                shutil.chown(copy, self.folder.owner())
+                config.write(f"{name} = '{copy}'\n")
+        (self.folder / "data/pg_hba.conf").write_text(
+            "host all flow 127.0.0.1/32 trust\n"
+            "hostssl all all 127.0.0.1/32 scram-sha-256 clientcert=verify-ca\n"
+        )
+
     def start(self, timeout: float = 180.0) -> None:
         """Start the server and wait until it answers."""
         deadline = time.monotonic() + timeout

@@ -7,6 +7,7 @@ input closes and it kills the node and its epmd and removes the folder.
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import signal
 import socket
@@ -140,6 +141,55 @@ class RabbitServer:
             f'{backend}:set_permissions(<<"{user}">>, <<"/">>, {rights})'
         )
         return self.url.replace("flow:", f"{user}:")
+
+    @contextmanager
+    def administrator(self, user: str) -> Iterator[str]:
+        """Add an administrator of the virtual host in use for a `with` block; yield its URL."""
+        backend, name = "rabbit_auth_backend_internal", f'<<"{user}">>'
+        self._evaluate(
+            f'{backend}:add_user({name}, <<"{PASSWORD}">>, <<"tests">>), '
+            f'{backend}:set_tags({name}, [administrator], <<"tests">>), '
+            f'{backend}:set_permissions({name}, <<"{self._host or "/"}">>, '
+            '<<".*">>, <<".*">>, <<".*">>, <<"tests">>)'
+        )
+        try:
+            yield self.url.replace("flow:", f"{user}:")
+        finally:
+            self._evaluate(f'{backend}:delete_user({name}, <<"tests">>)')
+
+    @contextmanager
+    def tls(self, authority: Path, certificate: Path, key: Path) -> Iterator[int]:
+        """Open a port that requires TLS and a client certificate for a `with` block; yield it."""
+        files = {"cacertfile": authority, "certfile": certificate, "keyfile": key}
+        options = ["{verify, verify_peer}", "{fail_if_no_peer_cert, true}"]
+        for name, file in files.items():
+            copy = shutil.copy(file, self.folder)
+            shutil.chown(copy, self.folder.owner())
+            options.append(f'{{{name}, "{copy}"}}')
+        port = free_port()
+        place = f'{{"127.0.0.1", {port}}}'
+        self._evaluate(
+            "application:ensure_all_started(ssl), "
+            f"ok = rabbit_networking:start_ssl_listener({place}, [{', '.join(options)}], 2)"
+        )
+        try:
+            yield port
+        finally:
+            self._evaluate(f"rabbit_networking:stop_tcp_listener({place})")
+
+    def disconnect(self, user: str) -> None:
+        """Close all connections of a user."""
+        self._evaluate(f'rabbit_networking:close_all_user_connections(<<"{user}">>, "tests")')
+
+    def connections(self, user: str) -> dict[str, str]:
+        """Return the name that the client has given to each connection of a user, by its addresses."""
+        found = self._evaluate(
+            '[binary_to_list(iolist_to_binary([proplists:get_value(name, I), "=", N])) '
+            "|| I <- rabbit_networking:connection_info_all([name, user, client_properties]), "
+            f'proplists:get_value(user, I) =:= <<"{user}">>, '
+            '{<<"connection_name">>, _, N} <- proplists:get_value(client_properties, I)]'
+        )
+        return dict(re.findall(r'"([^"=]+)=([^"]+)"', found))
 
     def manage(self) -> str:
         """Enable the management plugin, which costs time, and return the URL of its API."""

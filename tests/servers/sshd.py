@@ -45,6 +45,12 @@ def installed() -> bool:
     return SERVER.exists() and CLIENT.exists()
 
 
+def can_rename() -> bool:
+    """Whether a server can have a host name of its own."""
+    words = ["sh", "-c", "unshare --uts hostname other"]
+    return subprocess.run(words, capture_output=True, check=False).returncode == 0
+
+
 def make_key(file: Path) -> None:
     """Create a key without a passphrase."""
     words = ["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(file)]
@@ -56,9 +62,10 @@ class SshServer:
 
     `ssh` finds its files by the entry of the user in /etc/passwd, so `programs` contains one that reads
     `home/.ssh/config` instead, and `environment` has it in PATH. Several servers can share a home.
+    With a `hostname`, programs that log in see that name; this needs `can_rename`.
     """
 
-    def __init__(self, folder: Path, home: Path | None = None) -> None:
+    def __init__(self, folder: Path, home: Path | None = None, hostname: str = "") -> None:
         self.folder, self.home = folder, home or folder / "home"
         self.key = self.home / ".ssh/id"
         self.port = free_port()
@@ -75,8 +82,9 @@ class SshServer:
         self._made = os.getuid() == 0 and not _PRIVILEGES.exists()
         if self._made:
             _PRIVILEGES.mkdir(mode=0o755)
+        rename = ["unshare", "--uts", "sh", "-c", 'hostname "$0" && exec "$@"', hostname]
         self.process = subprocess.Popen(
-            [SERVER, "-D", "-f", folder / "config", "-E", self.log],
+            [*(rename if hostname else ()), SERVER, "-D", "-f", folder / "config", "-E", self.log],
             stdin=subprocess.DEVNULL,
         )
 
