@@ -1,0 +1,261 @@
+"""`flowctl host passwd` on real hosts, with servers that require TLS, client certificates and passwords."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from flowctl import passwords
+from flowctl.errors import Denied
+from flowctl.services import certificates, host_logins
+from flowctl.settings import known_contexts, load
+from tests.cluster import Cluster, until
+from tests.needs import need
+from tests.remote_hosts import NAMES, Load, RemoteHosts, flowctl, outcomes, worker_pids
+from tests.servers import postgres
+from tests.servers.authority import Authority
+from tests.servers.ports import free_port
+from tests.servers.postgres import PostgresServer
+from tests.servers.rabbitmq import PASSWORD, RabbitServer
+
+pytestmark = [pytest.mark.process, pytest.mark.rabbit, pytest.mark.postgres, pytest.mark.slow]
+
+USER = "keeper"
+
+
+@dataclass
+class Site:
+    """A cluster of two hosts, and its operator with the context `prod`."""
+
+    cluster: Cluster
+    hosts: RemoteHosts
+    database: PostgresServer
+    rabbit: RabbitServer
+
+    def urls(self) -> tuple[str, str]:
+        """Return the URLs as they are written in the context."""
+        context = known_contexts(self.cluster.settings.paths.config)["prod"]
+        return context.state, context.broker
+
+    def passwd(self, *words: str) -> subprocess.CompletedProcess[str]:
+        return self.cluster.invoke("host", "passwd", "-y", "-o", "json", *words)
+
+    def files(self) -> dict[Path, bytes]:
+        """Return the content of all files with passwords."""
+        paths, places = self.cluster.settings.paths, [self.hosts.place(name) for name in NAMES]
+        files = [paths.config, paths.passwords]
+        files += [at / name for at in places for name in ("order.json", "home/data/passwords.json")]
+        return {file: file.read_bytes() for file in files if file.exists()}
+
+    def cut(self, user: str = USER) -> None:
+        """Close all connections of a user, and wait until its workers consume again."""
+
+        def consumers() -> set[str]:
+            names = self.rabbit.connections(user)
+            return {key for key, name in names.items() if "worker" in name and "consume" in name}
+
+        before = consumers()
+        assert before
+        self.database.query(
+            f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{user}'"
+        )
+        self.rabbit.disconnect(user)
+        until(lambda: len(consumers() - before) == len(before), "the workers consume again")
+
+    def serves(self, name: str) -> None:
+        """Check that new calls are recorded, agents report and the scheduler leads."""
+        with Load(self.hosts, name).running(self.cluster.env) as calls:
+            pass
+        with self.cluster.control() as control:
+            store, now = control.store, control.clock.now()
+            lease = store.scheduling.lease()
+            calls.check(store)
+            until(lambda: all(a.heartbeat_at > now for a in store.fleet.agents()), "agents report")
+            until(lambda: store.scheduling.lease() != lease, "the scheduler renews its lease")
+
+
+@pytest.fixture(scope="module")
+def site(rabbit_server: RabbitServer, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
+    need(postgres.installed(), "Postgres")
+    folder = tmp_path_factory.mktemp("passwd")
+    authority = Authority(folder / "authority")
+    server, (own, key) = authority.issue("server"), authority.issue("client")
+    with ExitStack() as stack:
+        database = stack.enter_context(closing(PostgresServer()))
+        database.require_tls(authority.certificate, *server)
+        database.start()
+        database.query(f"CREATE ROLE {USER} LOGIN CREATEROLE PASSWORD '{PASSWORD}'")
+        database.query(f"CREATE DATABASE far OWNER {USER}")
+        state = (
+            f"postgresql://{USER}:{PASSWORD}@127.0.0.1:{database.port}/far?sslmode=verify-full"
+            f"&sslrootcert={authority.certificate}&sslcert={own}&sslkey={key}"
+        )
+        port = stack.enter_context(rabbit_server.tls(authority.certificate, *server))
+        plain = stack.enter_context(rabbit_server.administrator(USER))
+        broker = plain.replace("amqp:", "amqps:").replace(f":{rabbit_server.port}/", f":{port}/")
+        broker += f"?cacertfile={authority.certificate}&certfile={own}&keyfile={key}"
+        stack.callback(rabbit_server.unmanage)
+        hosts = stack.enter_context(closing(RemoteHosts(folder)))
+        (folder / "here").mkdir()
+        config = folder / "here/config.toml"
+        config.touch(0o600)
+        config.write_text(
+            f'context = "prod"\n[contexts.prod]\nstate = "{state}"\nbroker = "{broker}"\n'
+        )
+        env = hosts.environment | {"FLOWCTL_MANAGEMENT": rabbit_server.manage()}
+        cluster = Cluster(folder / "here", env=env)
+        cluster.flowctl("db", "migrate")
+        hosts.install(cluster.env)
+        cluster.flowctl("apply", str(hosts.recipe), "--wait", "-y")
+        yield Site(cluster, hosts, database, rabbit_server)
+
+
+def accepts(url: str) -> bool:
+    """Return whether a server accepts the password in a URL."""
+    try:
+        host_logins.log_in(url)
+    except Denied:
+        return False
+    return True
+
+
+def test_both_servers_require_a_client_certificate_and_are_verified(
+    site: Site, tmp_path: Path
+) -> None:
+    settings, stranger = load(site.cluster.env), Authority(tmp_path / "stranger")
+    assert {found.name for found in certificates.in_use(settings)} == {
+        "certificate of the database", "client certificate for the database",
+        "certificate of the broker", "client certificate for the broker",
+    }  # fmt: skip
+    trusted = str(site.hosts.folder / "authority/authority.pem")
+
+    def refusal(url: str) -> str:
+        env = site.cluster.env | {"FLOWCTL_CONTEXT": "default"}
+        env |= {"FLOWCTL_STATE": settings.state, "FLOWCTL_BROKER": settings.broker}
+        env["FLOWCTL_BROKER" if url.startswith("amqp") else "FLOWCTL_STATE"] = url
+        done = site.cluster.invoke("send", "far/first.count", '"refused"', env=env)
+        assert done.returncode != 0
+        return done.stderr
+
+    state, broker = site.urls()
+    wrong = [
+        (state.partition("&sslcert")[0], "requires a valid client certificate"),
+        (state.replace("verify-full", "disable"), "no encryption"),
+        (broker.partition("&certfile")[0], "certificate required"),
+        (broker.replace(trusted, str(stranger.certificate)), "certificate verify failed"),
+        (state.replace(trusted, str(stranger.certificate)), "certificate verify failed"),
+    ]
+    with ThreadPoolExecutor(len(wrong)) as pool:  # each tries for some seconds
+        said = list(pool.map(refusal, [url for url, _ in wrong]))
+    for text, (_, reason) in zip(said, wrong, strict=True):
+        assert reason in text.lower()
+
+
+def test_nothing_changes_in_a_rehearsal_or_if_a_host_would_be_locked_out(site: Site) -> None:
+    before, (first, second) = site.files(), map(site.hosts.address, NAMES)
+    rehearsed = site.passwd("--dry-run")
+    assert (rehearsed.returncode, outcomes(rehearsed)) == (0, {"h1": "ready", "h2": "ready"})
+    assert f"would change the passwords of postgresql://{USER}@127.0.0.1" in rehearsed.stderr
+
+    nobody = f"127.0.0.1:{free_port()}"
+    away = site.passwd(first, second, nobody)
+    assert (away.returncode, outcomes(away)[nobody]) == (5, "failed")
+    forgotten = site.passwd(second)
+    assert forgotten.returncode == 5
+    assert "agent h1, scheduler h1 would be locked out" in forgotten.stderr
+    assert site.files() == before
+    assert all(map(accepts, site.urls()))
+
+
+def test_an_interrupted_change_is_completed_and_no_call_is_dropped(site: Site) -> None:
+    cluster, old, printed = site.cluster, site.urls(), []
+
+    def interrupt(point: str) -> list[bool]:
+        env = cluster.env | {"FLOWCTL_FAILPOINT": f"{point}:kill"}
+        done = flowctl(None, env, "host", "passwd", "-y")
+        assert done.returncode == -9, done.stderr
+        printed.append(done.stdout + done.stderr)
+        return [accepts(url) for url in old]
+
+    with cluster.control() as control:
+        workers = worker_pids(control.store)
+        with Load(site.hosts, "half").running(cluster.env) as calls:
+            # From now on, the worker of this host has outlived its agent.
+            cluster.flowctl("host", "install", site.hosts.address("h2"), "--slots", "3")
+            assert interrupt("passwords.offered") == [True, True]
+            assert interrupt("passwords.database") == [False, True]
+        calls.check(control.store)
+    site.cut()
+    assert "was interrupted" in cluster.invoke("host", "upgrade", "@all").stderr
+
+    with Load(site.hosts, "rest").running(cluster.env) as calls:
+        assert interrupt("passwords.changed") == [False, False]
+    with cluster.control() as control:
+        calls.check(control.store)
+    site.cut()
+    chosen = [passwords.listed(cluster.settings.paths.passwords, url)[-1] for url in old]
+
+    with Load(site.hosts, "end").running(cluster.env) as calls:
+        done = site.passwd()
+    assert (done.returncode, outcomes(done)) == (0, {"h1": "changed", "h2": "changed"})
+    new = site.urls()
+    assert [passwords.password_of(url) for url in new] == chosen
+    assert [accepts(url) for url in (*old, *new)] == [False, False, True, True]
+    with cluster.control() as control:
+        calls.check(control.store)
+        site.cut()
+        site.serves("after")
+        assert worker_pids(control.store) == workers
+
+    for name in NAMES:
+        order = json.loads((site.hosts.place(name) / "order.json").read_text())
+        assert (order["state"], order["broker"]) == new
+    for file, content in site.files().items():
+        assert file.stat().st_mode & 0o777 == 0o600
+        assert not any(passwords.password_of(url).encode() in content for url in old)
+    history = cluster.flowctl("history", "-o", "json")
+    assert "flowctl host passwd" in history
+    seen = [*printed, done.stdout, done.stderr, history, site.hosts.logs(), site.rabbit.log()]
+    seen += [(site.database.folder / "server.out").read_text()]
+    assert not [password for password in chosen if password in "".join(seen)]
+
+
+def test_a_host_that_was_left_out_gets_the_passwords_later(site: Site, tmp_path: Path) -> None:
+    out, second = tmp_path / "new.env", site.hosts.address("h2")
+    done = site.passwd(site.hosts.address("h1"), "--force", "--out", str(out))
+    assert (done.returncode, outcomes(done)) == (0, {"h1": "changed"})
+    assert out.read_text() == "FLOWCTL_STATE='{}'\nFLOWCTL_BROKER='{}'\n".format(*site.urls())
+    with site.cluster.control() as control:
+        workers = worker_pids(control.store)
+        site.cluster.flowctl("host", "install", second)
+        site.cut()
+        site.serves("late")
+        assert worker_pids(control.store) == workers
+
+
+def test_the_passwords_of_an_account_change_only_where_it_is_used(site: Site) -> None:
+    cluster, place, own = site.cluster, site.hosts.place("h2"), site.urls()
+    made = json.loads(cluster.flowctl("user", "add", "host2", "--role", "agent", "-o", "json"))
+    old = [made["environment"][f"FLOWCTL_{name}"] for name in ("STATE", "BROKER")]
+    # As credential files of its own would under systemd; tests/unit/services has those.
+    file = place / "order.json"
+    before = file.read_text()
+    file.write_text(json.dumps(json.loads(before) | {"state": old[0], "broker": old[1]}))
+    try:
+        done = site.passwd("--account", "host2")
+        assert (done.returncode, outcomes(done)) == (0, {"h1": "not used", "h2": "changed"})
+        order = json.loads(file.read_text())
+        new = [order["state"], order["broker"]]
+        assert [accepts(url) for url in (*old, *new, *own)] == [False] * 2 + [True] * 4
+        assert [passwords.renewed(place / "home/data/passwords.json", url) for url in old] == new
+        assert "host2" not in cluster.settings.paths.passwords.read_text()
+    finally:
+        file.write_text(before)
+        cluster.flowctl("user", "delete", "host2", "-y")
