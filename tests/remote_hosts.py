@@ -12,8 +12,9 @@ from pathlib import Path
 from typing import Any
 
 import psutil
+import psycopg2
 
-from flowctl.model.states import CallStatus, WorkerStatus
+from flowctl.model.states import WorkerStatus
 from flowctl.state.store import Store
 from tests.cluster import PATIENCE, has_ended, until
 from tests.needs import need
@@ -55,6 +56,10 @@ with Flow(network="far") as flow:
         if select.select([sys.stdin], [], [], 0.04)[0]:
             break
 """
+_RESULTS = """
+SELECT call.run_id, call.agent, call.status, convert_from(result.body, 'UTF8')
+FROM call JOIN result ON result.call_id = call.id WHERE call.run_id = ANY (%s)
+"""
 
 
 class RemoteHosts:
@@ -70,6 +75,12 @@ class RemoteHosts:
             server = self._stack.enter_context(closing(SshServer(folder / name, home, name)))
             self.servers[name], home = server, server.home
         self.environment = self.servers["h1"].environment
+        self.commands = folder / "commands"
+        """The arguments of each `ssh`."""
+        program = self.servers["h1"].home / "programs/ssh"
+        program.write_text(
+            program.read_text().replace("exec ", f'echo "$@" >>{self.commands}\nexec ')
+        )
         self.runs = folder / "runs"
         """A line for each run of a function, with its input."""
         self.runs.touch()
@@ -139,9 +150,14 @@ def outcomes(done: subprocess.CompletedProcess[str], key: str = "done") -> dict[
     return {item["agent"] or item["host"]: item[key] for item in json.loads(done.stdout)["items"]}
 
 
-def worker_pids(store: Store) -> set[int]:
-    """Return the running workers."""
-    return {w.pid for w in store.fleet.workers() if w.status is WorkerStatus.RUNNING}
+def running_workers(store: Store) -> set[int]:
+    """Wait until a worker runs on each host; return their pids."""
+
+    def pids() -> set[int]:
+        found = {w.pid for w in store.fleet.workers() if w.status is WorkerStatus.RUNNING}
+        return found if len(found) == len(NAMES) else set()
+
+    return until(pids, "both workers run")
 
 
 class Load:
@@ -183,18 +199,20 @@ class Load:
         lines = self._hosts.runs.read_text().split()
         return Counter(line for line in lines if line.startswith(f"{self._name}-"))
 
-    def check(self, store: Store) -> None:
+    def check(self, state: str) -> None:
         """Check that each accepted call ran once on each host, and has one result there."""
         accepted = self.accepted()
-        for call_id, text in accepted.items():
+        expected = sorted(
+            (call_id, host, "finished", f'"{text}{ending}"')
+            for call_id, text in accepted.items()
+            for host, ending in zip(NAMES, ("+", "++"), strict=True)
+        )
+        with closing(psycopg2.connect(state)) as connection, connection.cursor() as cursor:
 
-            def results(run: str = call_id) -> list[Any]:
-                found = store.traffic.results_of(run, ["first.count", "second.count"])
-                return found if len(found) >= len(NAMES) else []
+            def results() -> list[tuple[str, ...]]:
+                cursor.execute(_RESULTS, (list(accepted),))
+                return sorted(cursor.fetchall()) if cursor.rowcount >= len(expected) else []
 
-            found = until(results, f"{text} has its results")
-            assert sorted((call.agent, call.status, json.loads(result.body)) for call, result in found) == [
-                ("h1", CallStatus.FINISHED, f"{text}+"), ("h2", CallStatus.FINISHED, f"{text}++"),
-            ]  # fmt: skip
+            assert until(results, "all calls have results") == expected
         inputs = [*accepted.values(), *(f"{text}+" for text in accepted.values())]
         assert self.runs() == Counter(inputs)

@@ -5,20 +5,23 @@ from __future__ import annotations
 import json
 import subprocess
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from flowctl import passwords
-from flowctl.errors import Denied
-from flowctl.services import certificates, host_logins
+from flowctl.broker.connect import open_broker
+from flowctl.clock import within
+from flowctl.errors import Denied, Unavailable
+from flowctl.services import certificates, host_logins, host_passwords
 from flowctl.settings import known_contexts, load
+from flowctl.state.store import open_store
 from tests.cluster import Cluster, until
 from tests.needs import need
-from tests.remote_hosts import NAMES, Load, RemoteHosts, flowctl, outcomes, worker_pids
+from tests.remote_hosts import NAMES, Load, RemoteHosts, flowctl, outcomes, running_workers
 from tests.servers import postgres
 from tests.servers.authority import Authority
 from tests.servers.ports import free_port
@@ -38,6 +41,16 @@ class Site:
     hosts: RemoteHosts
     database: PostgresServer
     rabbit: RabbitServer
+
+    @property
+    def records(self) -> str:
+        """The URL of the database for its superuser."""
+        return self.database.url_of("far")
+
+    def workers(self) -> set[int]:
+        """Return the pids of the workers, when both run."""
+        with self.cluster.control() as control:
+            return running_workers(control.store)
 
     def urls(self) -> tuple[str, str]:
         """Return the URLs as they are written in the context."""
@@ -71,14 +84,13 @@ class Site:
 
     def serves(self, name: str) -> None:
         """Check that new calls are recorded, agents report and the scheduler leads."""
-        with Load(self.hosts, name).running(self.cluster.env) as calls:
-            pass
         with self.cluster.control() as control:
             store, now = control.store, control.clock.now()
             lease = store.scheduling.lease()
-            calls.check(store)
-            until(lambda: all(a.heartbeat_at > now for a in store.fleet.agents()), "agents report")
-            until(lambda: store.scheduling.lease() != lease, "the scheduler renews its lease")
+            with Load(self.hosts, name).running(self.cluster.env) as calls:
+                until(lambda: all(a.heartbeat_at > now for a in store.fleet.agents()), "heartbeats")
+                until(lambda: store.scheduling.lease() != lease, "the scheduler renews its lease")
+        calls.check(self.records)
 
 
 @pytest.fixture(scope="module")
@@ -126,6 +138,18 @@ def accepts(url: str) -> bool:
     return True
 
 
+def is_refused(url: str, reason: str) -> bool:
+    """Check that a connection fails; return whether the reason was known within a short time."""
+    is_broker = url.startswith("amqp")
+    with (
+        closing(open_broker(url, patience=0.3) if is_broker else open_store(url)) as server,
+        within(None if is_broker else 0.3),
+        pytest.raises(Unavailable) as caught,
+    ):
+        server.check()
+    return reason in caught.value.message.lower()
+
+
 def test_both_servers_require_a_client_certificate_and_are_verified(
     site: Site, tmp_path: Path
 ) -> None:
@@ -136,26 +160,15 @@ def test_both_servers_require_a_client_certificate_and_are_verified(
     }  # fmt: skip
     trusted = str(site.hosts.folder / "authority/authority.pem")
 
-    def refusal(url: str) -> str:
-        env = site.cluster.env | {"FLOWCTL_CONTEXT": "default"}
-        env |= {"FLOWCTL_STATE": settings.state, "FLOWCTL_BROKER": settings.broker}
-        env["FLOWCTL_BROKER" if url.startswith("amqp") else "FLOWCTL_STATE"] = url
-        done = site.cluster.invoke("send", "far/first.count", '"refused"', env=env)
-        assert done.returncode != 0
-        return done.stderr
-
     state, broker = site.urls()
-    wrong = [
+    for url, reason in (
         (state.partition("&sslcert")[0], "requires a valid client certificate"),
         (state.replace("verify-full", "disable"), "no encryption"),
+        (state.replace(trusted, str(stranger.certificate)), "certificate verify failed"),
         (broker.partition("&certfile")[0], "certificate required"),
         (broker.replace(trusted, str(stranger.certificate)), "certificate verify failed"),
-        (state.replace(trusted, str(stranger.certificate)), "certificate verify failed"),
-    ]
-    with ThreadPoolExecutor(len(wrong)) as pool:  # each tries for some seconds
-        said = list(pool.map(refusal, [url for url, _ in wrong]))
-    for text, (_, reason) in zip(said, wrong, strict=True):
-        assert reason in text.lower()
+    ):
+        until(partial(is_refused, url, reason), f"refused with: {reason}")
 
 
 def test_nothing_changes_in_a_rehearsal_or_if_a_host_would_be_locked_out(site: Site) -> None:
@@ -171,6 +184,14 @@ def test_nothing_changes_in_a_rehearsal_or_if_a_host_would_be_locked_out(site: S
     assert forgotten.returncode == 5
     assert "agent h1, scheduler h1 would be locked out" in forgotten.stderr
     assert site.files() == before
+
+    # A host that fails after the check.
+    obstacle = site.hosts.place("h2") / "home/data/passwords.json.new"
+    obstacle.mkdir()
+    late = site.passwd()
+    obstacle.rmdir()
+    assert (late.returncode, outcomes(late)) == (5, {"h1": "ready", second: "failed"})
+    host_passwords.check_complete(load(site.cluster.env))
     assert all(map(accepts, site.urls()))
 
 
@@ -184,35 +205,32 @@ def test_an_interrupted_change_is_completed_and_no_call_is_dropped(site: Site) -
         printed.append(done.stdout + done.stderr)
         return [accepts(url) for url in old]
 
-    with cluster.control() as control:
-        workers = worker_pids(control.store)
-        with Load(site.hosts, "half").running(cluster.env) as calls:
-            # From now on, the worker of this host has outlived its agent.
-            cluster.flowctl("host", "install", site.hosts.address("h2"), "--slots", "3")
-            assert interrupt("passwords.offered") == [True, True]
-            assert interrupt("passwords.database") == [False, True]
-        calls.check(control.store)
+    workers = site.workers()
+    with Load(site.hosts, "half").running(cluster.env) as calls:
+        # From now on, the worker of this host has outlived its agent.
+        cluster.flowctl("host", "install", site.hosts.address("h2"), "--slots", "3")
+        assert interrupt("passwords.offered") == [True, True]
+        assert interrupt("passwords.database") == [False, True]
+    calls.check(site.records)
     site.cut()
     assert "was interrupted" in cluster.invoke("host", "upgrade", "@all").stderr
+    chosen = [passwords.listed(cluster.settings.paths.passwords, url)[-1] for url in old]
 
     with Load(site.hosts, "rest").running(cluster.env) as calls:
         assert interrupt("passwords.changed") == [False, False]
-    with cluster.control() as control:
-        calls.check(control.store)
+    calls.check(site.records)
     site.cut()
-    chosen = [passwords.listed(cluster.settings.paths.passwords, url)[-1] for url in old]
 
     with Load(site.hosts, "end").running(cluster.env) as calls:
         done = site.passwd()
+    calls.check(site.records)
     assert (done.returncode, outcomes(done)) == (0, {"h1": "changed", "h2": "changed"})
     new = site.urls()
     assert [passwords.password_of(url) for url in new] == chosen
     assert [accepts(url) for url in (*old, *new)] == [False, False, True, True]
-    with cluster.control() as control:
-        calls.check(control.store)
-        site.cut()
-        site.serves("after")
-        assert worker_pids(control.store) == workers
+    site.cut()
+    site.serves("after")
+    assert site.workers() == workers
 
     for name in NAMES:
         order = json.loads((site.hosts.place(name) / "order.json").read_text())
@@ -223,7 +241,9 @@ def test_an_interrupted_change_is_completed_and_no_call_is_dropped(site: Site) -
     history = cluster.flowctl("history", "-o", "json")
     assert "flowctl host passwd" in history
     seen = [*printed, done.stdout, done.stderr, history, site.hosts.logs(), site.rabbit.log()]
-    seen += [(site.database.folder / "server.out").read_text()]
+    seen += [(site.database.folder / "server.out").read_text(), site.hosts.commands.read_text()]
+    assert "ALTER ROLE" in seen[-2]
+    assert "resident passwd" in seen[-1]
     assert not [password for password in chosen if password in "".join(seen)]
 
 
@@ -232,12 +252,11 @@ def test_a_host_that_was_left_out_gets_the_passwords_later(site: Site, tmp_path:
     done = site.passwd(site.hosts.address("h1"), "--force", "--out", str(out))
     assert (done.returncode, outcomes(done)) == (0, {"h1": "changed"})
     assert out.read_text() == "FLOWCTL_STATE='{}'\nFLOWCTL_BROKER='{}'\n".format(*site.urls())
-    with site.cluster.control() as control:
-        workers = worker_pids(control.store)
-        site.cluster.flowctl("host", "install", second)
-        site.cut()
-        site.serves("late")
-        assert worker_pids(control.store) == workers
+    workers = site.workers()
+    site.cluster.flowctl("host", "install", second)
+    site.cut()
+    site.serves("late")
+    assert site.workers() == workers
 
 
 def test_the_passwords_of_an_account_change_only_where_it_is_used(site: Site) -> None:

@@ -14,7 +14,7 @@ import pytest
 from flowctl.state import schema
 from tests.cluster import Cluster, until
 from tests.needs import need
-from tests.remote_hosts import NAMES, Load, RemoteHosts, flowctl, outcomes, worker_pids
+from tests.remote_hosts import Load, RemoteHosts, flowctl, outcomes, running_workers
 from tests.servers.rabbitmq import RabbitServer
 
 pytestmark = [pytest.mark.process, pytest.mark.rabbit, pytest.mark.postgres, pytest.mark.slow]
@@ -88,15 +88,14 @@ def test_no_call_is_lost_or_repeated_from_the_release_to_this_version_and_back_f
         with Load(hosts, "upgrade").running(cluster.env, released) as load:
             cluster.flowctl("db", "migrate")
             load.flows()
-            workers = worker_pids(store)
-            assert len(workers) == len(NAMES)
+            workers = running_workers(store)
 
             done = cluster.invoke("host", "upgrade", "@all", "-o", "json")
             assert outcomes(done) == {"h1": "upgraded", "h2": "upgraded"}, done.stderr
             assert done.returncode == 0
             releases = outcomes(done, "release")
             load.flows()
-            assert worker_pids(store) == workers
+            assert running_workers(store) == workers
 
             # The workers of the release would be locked out by new passwords.
             refused = cluster.invoke("host", "passwd", "--dry-run", "--management", rabbit_server.manage())  # fmt: skip
@@ -104,7 +103,7 @@ def test_no_call_is_lost_or_repeated_from_the_release_to_this_version_and_back_f
             assert "1 worker of an earlier version cannot receive new passwords" in refused.stderr
 
             cluster.flowctl("restart", "network", "far", "--wait")
-            until(lambda: len(worker_pids(store) - workers) == len(NAMES), "new workers run")
+            until(lambda: running_workers(store).isdisjoint(workers), "new workers run")
             load.flows()
 
             run(later, "db", "migrate")
@@ -115,4 +114,4 @@ def test_no_call_is_lost_or_repeated_from_the_release_to_this_version_and_back_f
             }, failed.stderr
             assert outcomes(cluster.invoke("host", "status", "-o", "json"), "release") == releases
             until(lambda: store.scheduling.lease().term > leader.term, "its scheduler leads again")  # type: ignore[union-attr]
-        load.check(store)
+    load.check(postgres_empty_url)

@@ -28,7 +28,7 @@ PasswordAuthentication no
 UsePAM no
 StrictModes no
 Subsystem sftp internal-sftp
-SetEnv PYTHONPATH={folder}/packages PIP_NO_INDEX=1 PIP_NO_CACHE_DIR=1 SHLVL=2
+SetEnv PYTHONPATH={folder}/packages PIP_NO_INDEX=1 PIP_NO_CACHE_DIR=1 PIP_COMPILE=0 SHLVL=2
 """
 HOSTS = """\
 Host *
