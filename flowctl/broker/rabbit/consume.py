@@ -150,11 +150,11 @@ class RabbitSubscription:
         if refusal := refusal_of(error):
             self._refused.add(refused_name(refusal))
         self._forget(refusal or f"the broker closed the channel: {error}")
-        self._loop.later(_REOPEN, self._reopen)
+        self._loop.later(_REOPEN, lambda: self._reopen(channel.connection))
 
-    def _reopen(self) -> None:
-        connection = self._link.connection
-        if self._channel is None and connection is not None and connection.is_open:
+    def _reopen(self, connection: Any) -> None:
+        # Not on a new connection: it may be opening its own channel, and two would stall this one.
+        if self._channel is None and connection is self._link.connection and connection.is_open:
             self._on_up(connection)
 
     def _forget(self, why: str) -> None:

@@ -252,7 +252,7 @@ class Publisher:
             self._refuse(lambda item: len(item.body) > limit, "too large")
         elif self._topology.by_network and is_missing(error):  # a network without queues has none
             self._refuse(lambda item: f"'{item.exchange}'" in str(error), "unroutable")
-        self._loop.later(_REOPEN, self._reopen)
+        self._loop.later(_REOPEN, lambda: self._reopen(channel.connection))
 
     def _deny(self, text: str) -> None:
         """Fail the messages for the exchange that the broker refused: retrying does not help."""
@@ -261,9 +261,9 @@ class Publisher:
             if item.exchange == exchange:
                 item.batch.end(denied(text))
 
-    def _reopen(self) -> None:
-        connection = self._link.connection
-        if self._channel is None and connection is not None and connection.is_open:
+    def _reopen(self, connection: Any) -> None:
+        # Not on a new connection: it may be opening its own channel, and two would stall this one.
+        if self._channel is None and connection is self._link.connection and connection.is_open:
             connection.channel(on_open_callback=self._on_channel)
 
     def _take_back(self) -> None:
