@@ -60,7 +60,7 @@ class RabbitConnection:
         self.on_blocked: list[Callable[[], None]] = []
         self._loop, self._parameters, self._place = loop, parameters, place
         self._passwords = passwords
-        self._untried: list[str] = []
+        self._passwords_left: list[str] = []
         """Passwords to try at once if the broker refuses the present attempt."""
         self._clock: Clock = SystemClock()
         self._attempt: Any = None
@@ -130,13 +130,13 @@ class RabbitConnection:
 
     def _connect(self) -> None:
         self._timer = None
-        self._untried = list(self._passwords())
+        self._passwords_left = list(self._passwords())
         self._log_in()
 
     def _log_in(self) -> None:
         login = self._parameters.credentials
-        if self._untried and isinstance(login, pika.PlainCredentials):
-            login.password = self._untried.pop(0)
+        if self._passwords_left and isinstance(login, pika.PlainCredentials):
+            login.password = self._passwords_left.pop(0)
         if self._is_opened:
             self._attempt = Connection(
                 self._parameters,
@@ -164,7 +164,7 @@ class RabbitConnection:
     def _failed(self, connection: Any, error: BaseException) -> None:
         if connection is self._attempt:
             self._attempt, loss = None, read_loss(error)
-            if loss.denied and self._untried and self._is_opened:
+            if loss.denied and self._passwords_left and self._is_opened:
                 self._log_in()
             else:
                 self._lost(loss)
