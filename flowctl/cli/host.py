@@ -49,6 +49,14 @@ Hosts = Annotated[
         autocompletion=complete_host,
     ),
 ]
+AllHosts = Annotated[
+    list[str] | None,
+    typer.Argument(
+        metavar="[HOST]...",
+        help="All hosts that use the passwords (default: all that were installed from here).",
+        autocompletion=complete_host,
+    ),
+]
 Key = Annotated[str, typer.Option("--key", help="SSH private key file (default: as ssh chooses).")]
 Path = Annotated[
     str,
@@ -153,22 +161,11 @@ def status(
 
 @app.command(
     name="passwd",
-    epilog=(
-        "flowctl host passwd --dry-run\n"
-        "flowctl host passwd --out new.env\n"
-        "flowctl host passwd host7 --account host7"
-    ),
+    epilog="flowctl host passwd --dry-run\nflowctl host passwd --out new.env",
 )
 def passwd(
     ctx: typer.Context,
-    hosts: Annotated[
-        list[str] | None,
-        typer.Argument(
-            metavar="[HOST]...",
-            help="All hosts that use the passwords (default: all that were installed from here).",
-            autocompletion=complete_host,
-        ),
-    ] = None,
+    hosts: AllHosts = None,
     account: Annotated[
         str,
         typer.Option(

@@ -24,11 +24,10 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from flowctl import passwords, toml_source
+from flowctl import failpoints, passwords, toml_source
 from flowctl.addresses import with_login
 from flowctl.credentials import SERVERS, read_secret
 from flowctl.errors import BrokerDenied, Conflict, Denied, FlowError, Refused, StateDenied
-from flowctl.failpoints import reach as failpoint
 from flowctl.formatting import first_of
 from flowctl.model.access import DAEMONS, Right, Role
 from flowctl.planning import host_install as plans
@@ -136,6 +135,12 @@ class PasswordChange:
                 f"{first_of(others)} would be locked out: not on one of these hosts",
                 remedy="name all hosts, remove old agents with `flowctl agent rm`, or use --force",
             )
+        # Its own copy of a SCRAM verifier would be invalid even after the old password is set again.
+        if "state" in self.urls and self._control.store.accounts.is_pooled():
+            raise Refused(
+                "all hosts are ready, but a pooler with its own list of passwords would lock them out",
+                remedy="if it looks them up in Postgres (auth_query), use --force",
+            )
 
     def run(
         self, hosts: Sequence[Address], checked: Sequence[HostOutcome], *, force: bool
@@ -158,9 +163,9 @@ class PasswordChange:
             if not force and any(outcome.error for outcome in outcomes.values()):
                 self._withdraw()
                 return list(outcomes.values())
-            failpoint("passwords.offered")
+            failpoints.reach("passwords.offered")
             self._change_servers(new)
-            failpoint("passwords.changed")
+            failpoints.reach("passwords.changed")
             ready = [host for host, one in zip(users, offered, strict=True) if not one.error]
             finished = self._on_hosts(ready, PasswordStep.FINISH, new)
             outcomes |= {one.host: one for one in finished if not outcomes[one.host].error}
@@ -254,7 +259,7 @@ class PasswordChange:
     def _change_servers(self, new: Mapping[str, str]) -> None:
         if "state" in new:
             self._change_database(new["state"])
-        failpoint("passwords.database")
+        failpoints.reach("passwords.database")
         user = passwords.user_of(self.urls.get("state") or self.urls["broker"])
         try:
             if "broker" in new:

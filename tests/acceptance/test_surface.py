@@ -146,8 +146,8 @@ OTHER = {
     "context add", "context use", "context rm", "context import",  # print no data
     "secret set", "secret rm", "secret new-key",
     "user add", "user show", "user update", "user passwd", "user rm", "user delete",  # need accounts
-    "host install", "host upgrade", "host remove", "host status", "service install",
-    "service uninstall", "resident settle", "resident look", "resident leave",  # other hosts
+    "host install", "host upgrade", "host remove", "host status", "host passwd", "service install",
+    "service uninstall", "resident settle", "resident look", "resident leave", "resident passwd",  # other hosts
 }  # fmt: skip
 
 
