@@ -86,7 +86,7 @@ def add(
     scheduler and api, the output contains environment variables.
     """
     session = session_of(ctx)
-    _check_new(out)
+    check_new(out)
     with session.control() as control:
         account = accounts.new(
             control,
@@ -171,7 +171,7 @@ def update(
 def passwd(ctx: typer.Context, name: Name, out: Out = "", management: Management = "") -> None:
     """Replace the password of an account, and print its new context once."""
     session = session_of(ctx)
-    _check_new(out)
+    check_new(out)
     with session.control() as control:
         context = accounts.renew_password(control, name, management_address(management))
         account = accounts.find(control, name)
@@ -217,7 +217,7 @@ def _networks(session: Session) -> tuple[str, ...]:
     return tuple(filter(None, session.flags.network.split(",")))
 
 
-def _check_new(out: str) -> None:
+def check_new(out: str) -> None:
     """Refuse an existing file before the password is created that would be written to it."""
     if out and Path(out).exists():
         raise InvalidInput(f"{out} already exists", remedy="choose another file, or delete it")

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 from flowctl.clock import Clock, SystemClock
 from flowctl.errors import Misconfigured, SchemaMismatch
 from flowctl.forking import Lock
+from flowctl.passwords import Candidates
 
 if TYPE_CHECKING:
     from flowctl.state.accounts import Accounts
@@ -67,7 +68,7 @@ def _repository(module: str, name: str) -> Any:
     return _once(make)
 
 
-def open_store(url: str, *, clock: Clock | None = None) -> Store:
+def open_store(url: str, *, clock: Clock | None = None, passwords: Candidates = tuple) -> Store:
     """Return the store at a URL; it connects at its first use, and never migrates automatically.
 
     Raises:
@@ -78,7 +79,7 @@ def open_store(url: str, *, clock: Clock | None = None) -> Store:
             f'"{url.partition(":")[0]}" is not a supported kind of database',
             remedy="begin the URL with sqlite:// or postgresql://",
         )
-    return Store(url, clock or SystemClock())
+    return Store(url, clock or SystemClock(), passwords)
 
 
 class Store:
@@ -88,10 +89,11 @@ class Store:
     is not migrated.
     """
 
-    def __init__(self, url: str, clock: Clock) -> None:
+    def __init__(self, url: str, clock: Clock, passwords: Candidates = tuple) -> None:
         self.opening = Lock()
         self._url = url
         self._clock = clock
+        self._passwords = passwords
         self._limited: dict[tuple[str, ...], Store] = {}
 
     flows: Flows = _repository("flows", "Flows")
@@ -171,6 +173,18 @@ class Store:
         if found != wanted:
             raise SchemaMismatch(found, wanted)
 
+    def check_compatible(self) -> None:
+        """Check the schema version for a daemon, which also works with a newer one that only added things.
+
+        Raises:
+            SchemaMismatch: the schema is older, or a later migration excludes this program.
+        """
+        try:
+            self.check_schema()
+        except SchemaMismatch as error:
+            if error.found < error.wanted or not self._schema.is_compatible():
+                raise
+
     def revision(self) -> int:
         """Return a number that increases with every change of the desired state."""
         return self._schema.revision()
@@ -222,7 +236,7 @@ class Store:
         else:
             from flowctl.state.postgres import PostgresDriver
 
-            driver = PostgresDriver(self._url)
+            driver = PostgresDriver(self._url, self._passwords)
         from flowctl.state.database import Database
         from flowctl.state.schema import wanted
 

@@ -35,6 +35,7 @@ from flowctl.errors import BrokerDenied, BrokerUnavailable, PublishFailed, Queue
 from flowctl.model.held_messages import HeldMessages
 from flowctl.model.ids import CallId, RunId, new_id
 from flowctl.model.messages import Message, Outgoing
+from flowctl.passwords import Candidates
 from flowctl.settings import redact
 
 ANSWER = 15.0
@@ -61,7 +62,14 @@ class RabbitBroker:
     An administrative question waits `patience` seconds for a connection, then longer for an answer.
     """
 
-    def __init__(self, url: str, *, name: str = "", patience: float = LONG_ANSWER) -> None:
+    def __init__(
+        self,
+        url: str,
+        *,
+        name: str = "",
+        patience: float = LONG_ANSWER,
+        passwords: Candidates = tuple,
+    ) -> None:
         self._patience = patience
         name = name or f"flowctl-{new_id()[-8:]}"
         self._place = redact(url)
@@ -69,7 +77,9 @@ class RabbitBroker:
             parameters_of(url, f"{name} {use}") for use in ("publish", "consume", "admin")
         ]
         self._loop = Loop(name)
-        self._links = [RabbitConnection(self._loop, one, self._place) for one in parameters]
+        self._links = [
+            RabbitConnection(self._loop, one, self._place, passwords) for one in parameters
+        ]
         self._publish_link, self._consume_link, self._admin_link = self._links
         self._topology = Topology(self._publish_link, by_network=is_by_network(url))
         self._publisher = Publisher(self._loop, self._publish_link, self._topology)
