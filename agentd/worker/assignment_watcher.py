@@ -177,6 +177,8 @@ class AssignmentWatcher:
             assignment = hide_gpus(assignment, self._control, mine)
         if assignment != self._last or self._revision < 0:
             self._assign(assignment)
+        if assignment and (self._last is None or assignment.outbound != self._last.outbound):
+            self._control.store.traffic.report_plugs(self._confirmation, assignment.outbound)
         self._last, self._revision, self._listed = assignment, revision, now
 
     def confirm(self, position: int) -> None:

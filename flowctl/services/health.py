@@ -141,8 +141,25 @@ def _standing(
         return _hindered(control, missing[0])
     if late := [item.name for item in seen if _is_served_by_old(control, item, since)]:
         return waiting.ConditionState(False, f"the workers of {late[0]} are being replaced")
+    if late := _with_old_plugs(control, seen):
+        return waiting.ConditionState(
+            False, f"the workers of {late[0]} have not read its plugs yet"
+        )
     working = [item for item in seen if not item.spec.network]
     return waiting.ConditionState(True, _reached(working) or "the network has no processors")
+
+
+def _with_old_plugs(control: Control, found: Sequence[Processor]) -> list[str]:
+    """Return those of these processors, and of their senders in other networks, that use former plugs."""
+    names = defaultdict[str, set[str]](set)
+    for processor in found:
+        names[processor.network].add(processor.name)
+    for plug in [plug for network in names for plug in control.store.flows.plugs(network)]:
+        if "/" in plug.spec.source:
+            network, _, socket = plug.spec.source.partition("/")
+            names[network].add(socket.partition(".")[0])
+    traffic = control.store.traffic
+    return [name for network in names for name in traffic.with_old_plugs(network, names[network])]
 
 
 def _reached(processors: Sequence[Processor]) -> str:

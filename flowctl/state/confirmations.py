@@ -14,12 +14,14 @@ from flowctl.model.states import ALIVE, WorkerStatus
 from flowctl.state.bulk_sql import insert_new
 from flowctl.state.database import Database, Repository, reading, telemetry_writing
 from flowctl.state.fields import micros
+from flowctl.state.plug_reports import ARE_PLUG_REPORTS
 from flowctl.state.rows import delete, select, server_time, update
 from flowctl.state.tables import AgentRow, WorkerRow
 from flowctl.state.traffic_tables import DroppedRow, LeaseRow
 
 _PREFIX = "cancelled/"
 _ALL = (LeaseRow.name > _PREFIX, LeaseRow.name < "cancelled0")  # "0" follows "/"
+_OF_WORKERS = (_ALL[0] & _ALL[1]) | ARE_PLUG_REPORTS
 _KEPT = timedelta(days=1)
 """Time for which expired confirmations are kept."""
 _START_CALLS = [WorkerStatus.RUNNING, WorkerStatus.UNREACHABLE]
@@ -102,11 +104,11 @@ class Confirmations(Repository):
 
 
 def forget_process(database: Database, worker: str, pid: int) -> None:
-    """Delete the confirmation of a worker process that has ended."""
-    delete(database, LeaseRow, *_ALL, LeaseRow.holder == process_name(worker, pid))
+    """Delete the reports of a worker process that has ended."""
+    delete(database, LeaseRow, _OF_WORKERS, LeaseRow.holder == process_name(worker, pid))
 
 
 def forget_worker(database: Database, worker: str) -> None:
-    """Delete the confirmation of a worker that has ended for good, whichever process it had."""
+    """Delete the reports of a worker that has ended for good, whichever process it had."""
     mine = (LeaseRow.holder > f"{worker}:", LeaseRow.holder < f"{worker};")  # ";" follows ":"
-    delete(database, LeaseRow, *_ALL, *mine)
+    delete(database, LeaseRow, _OF_WORKERS, *mine)

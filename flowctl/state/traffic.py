@@ -8,8 +8,11 @@ from flowctl.state.cancels import Cancels
 from flowctl.state.confirmations import Confirmations
 from flowctl.state.join_queries import JoinQueries
 from flowctl.state.joins import Joins
+from flowctl.state.plug_reports import PlugReports
 from flowctl.state.retried_calls import RetriedCalls
 
 
-class Traffic(RetriedCalls, Calls, Joins, Cancels, Confirmations, JoinQueries, CallLeases):
+class Traffic(
+    RetriedCalls, Calls, Joins, Cancels, Confirmations, PlugReports, JoinQueries, CallLeases
+):
     """Calls, results, outbox, claims, joins and canvases."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import signal
 from collections.abc import Iterator
 
 import pytest
@@ -84,3 +86,32 @@ def test_changes_tell_what_the_processor_is(live: Command) -> None:
 def finished(live: Command) -> str:
     """Return a call that was made before the processor was stopped."""
     return live.ok("ls", "calls", "--status", "finished", "-o", "name").out.split()[0]
+
+
+@pytest.mark.parametrize("network", ["shop", "desk"])
+def test_apply_waits_until_a_running_worker_uses_a_new_plug(live: Command, network: str) -> None:
+    """Else the results of the next calls would not be sent on."""
+    live.ok("apply", "-", "--wait", "-y", stdin=RECIPE)
+    (worker,) = live.ok("ls", "workers", "-n", "shop", "-o", "json").json["items"]
+    if network == "shop":
+        recipe = f"{RECIPE}plugs: [words.shout -> off.take]"
+    else:
+        recipe = f"{RECIPE.replace('shop', network)}plugs: [shop/words.shout -> off.take]"
+        live.ok("apply", "-", "--wait", "-y", stdin=recipe.partition("plugs")[0])
+    os.kill(worker["pid"], signal.SIGSTOP)
+    try:
+        answer = live("apply", "-", "--wait", "-y", "--timeout", "1s", stdin=recipe)
+    finally:
+        os.kill(worker["pid"], signal.SIGCONT)
+    assert answer.code != 0
+    assert "the workers of words have not read its plugs yet" in answer.err
+    live.ok("apply", "-", "--wait", "-y", stdin=recipe)
+    live.ok("call", "shop/words.shout", '"a"')
+    queue = "shop.words.shout-off.take" if network == "shop" else "desk.shop.words.shout-off.take"
+    until(lambda: ready(live, network).get(queue) == 1, "the result is sent on")
+
+
+def ready(live: Command, network: str) -> dict[str, int]:
+    """Return the number of waiting messages by queue."""
+    items = live.ok("ls", "queues", "-n", network, "-o", "json").json["items"]
+    return {item["name"]: item["ready"] for item in items}

@@ -29,6 +29,8 @@ def released(tmp_path: Path) -> Path:
     """The released commit, with the metadata that pip would have written."""
     words = ["git", "archive", RELEASED, "pyproject.toml", *FOLDERS]
     archive = subprocess.run(words, cwd=ROOT, capture_output=True, check=False)
+    if (ROOT / ".git" / "shallow").exists() and archive.returncode:
+        pytest.skip("a shallow clone does not contain the released commit")
     need(archive.returncode == 0, "the history of this repository")
     folder = tmp_path / "released"
     info = folder / "flowctl-0.1.0.dist-info"

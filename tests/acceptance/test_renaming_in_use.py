@@ -47,7 +47,7 @@ def cluster(
 def test_plugs_and_canvases_of_another_network_lose_and_repeat_nothing(cluster: Cluster) -> None:
     """The other network sends messages, gets the results, and has canvases under way."""
     with stage(cluster, "stock") as stock, stage(cluster, "depot"), stage(cluster, "desk") as desk:
-        stock.apply({"price": stock.coded(CODE, "gated", enabled=False)})
+        stock.apply({"price": stock.coded(CODE, "gated")})
         pipeline = {"type": "pipeline", "steps": ["stock/price.gated", "bill.step"]}
         desk.apply(
             {
@@ -57,8 +57,6 @@ def test_plugs_and_canvases_of_another_network_lose_and_repeat_nothing(cluster: 
             },
             ["order.step -> stock/price.gated", "stock/price.gated -> bill.step"],
         )
-        # Only now: `apply --wait` does not wait until a running worker has read its new plug.
-        stock.apply({"price": stock.coded(CODE, "gated")})
         desk.send("order.step", list(range(COUNT)))
         canvases = desk.send("both.start", list(range(COUNT, 2 * COUNT)))
         stock.await_executions(1)  # the others wait
