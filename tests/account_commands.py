@@ -14,7 +14,8 @@ from tests.surface.listing import options
 OPEN = """
     run; try; explain; import; ui; listen; up; down; info; serve; completion; version; doctor; report; get; describe
     config view; config path; context ls; context show; context use; context add; context import; context rm
-    host install; host upgrade; host status; host remove; resident settle; resident look; resident leave
+    host install; host upgrade; host status; host remove; host passwd
+    resident settle; resident look; resident leave; resident passwd
     service install; service uninstall; service status; user rm
 """
 """Commands that need no right at the servers, never end, or are other names of tested ones."""

@@ -12,7 +12,7 @@ import pytest
 
 from flowctl.model.access import Role
 from flowctl.services import accounts
-from tests.cluster import PATIENCE, Cluster
+from tests.cluster import Cluster
 from tests.screen import Home, StillClock, shop
 from tests.servers.rabbitmq import RabbitServer
 from tests.tui.test_tui_shared_web import logged_in, served, window
@@ -72,8 +72,7 @@ def test_an_account_opens_a_cockpit_with_its_rights(home: Home, management: str)
             assert "hidden" not in seen
             assert [entry.who for entry in control.store.journal.entries(who="browserana")]
             accounts.delete(control, "browserana", management)
-            while not line.closed:
-                await line.receive(timeout=PATIENCE)
+            await line.until_closed()
 
     web = accounts.add(control, accounts.new(control, "browserapi", Role.API), management)
     try:

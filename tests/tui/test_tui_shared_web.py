@@ -70,6 +70,9 @@ class Window:
         while not line.closed:
             self._messages.put_nowait(await line.receive())
 
+    async def until_closed(self) -> None:
+        await asyncio.wait_for(asyncio.shield(self.reading), PATIENCE)
+
     async def receive(self, timeout: float) -> aiohttp.WSMessage:
         return await asyncio.wait_for(self._messages.get(), timeout)
 
@@ -152,7 +155,7 @@ def test_a_deleted_token_ends_its_windows(two: Home) -> None:
             await read_until(gone, "shop")
             await read_until(kept, "shop")
             tokens.delete(two.control, "ana")
-            await asyncio.wait_for(asyncio.shield(gone.reading), PATIENCE)
+            await gone.until_closed()
             assert 'action="/login"' in await (await one.get(base)).text()
             await kept.send_json(["stdin", "5"])
             await read_until(kept, "mail")
