@@ -16,7 +16,8 @@ _PASSWORD = "guest"
 """The password that RabbitMQ clients use if a URL contains only a user."""
 _LOGIN = frozenset({"user", "password", "passfile", "service", "exchange"})
 """Options that belong to one user: those of libpq, and the exchange that an account may use."""
-_SEVERAL = re.compile(r"[;,]\s*\w+://")
+_SEVERAL = re.compile(r"[;,]\s*(?=\w+://)")
+_NETLOC = re.compile(r"([^/]*//(?:[^/?#]*@)?)([^/?#]*)(.*)", re.DOTALL)
 _DATABASE = re.compile(r"^(?:db\+)?(sqlite|postgresql|postgres)(?:\+\w+)?:", re.IGNORECASE)
 
 
@@ -27,21 +28,49 @@ def broker_address(url: str) -> str:
     'amqp://me:guest@mq:5672/%2F'
     >>> broker_address("amqp://mq/shop")
     'amqp://mq/shop'
+    >>> broker_address("amqp://me:x@mq1/shop;amqp://me:x@mq2:5673/shop")
+    'amqp://me:x@mq1,mq2:5673/shop'
 
     Raises:
         InvalidInput: it is invalid.
     """
-    scheme, _, rest = url.partition(":")
-    if scheme == "embedded" and rest.startswith("//"):
+    if url.startswith("embedded://"):
         return url
+    listed = [_parts(_node_address(node)) for one in _SEVERAL.split(url) for node in nodes_of(one)]
+    before, _, after = listed[0]
+    if any((other[0], other[2]) != (before, after) for other in listed):
+        raise InvalidInput(
+            "contains several brokers with different users, virtual hosts or options",
+            remedy="list the nodes of one cluster: amqp://USER:PASSWORD@NODE1,NODE2,NODE3/VHOST",
+        )
+    hosts = [host for _, host, _ in listed]
+    if len(hosts) > 1 and not all(hosts):
+        raise InvalidInput("has an empty entry in its list of nodes")
+    return f"{before}{','.join(hosts)}{after}"
+
+
+def nodes_of(url: str) -> list[str]:
+    """Return one URL for each of the hosts that a URL lists.
+
+    >>> nodes_of("amqp://me:a,b@mq1,[::1]:5673/shop")
+    ['amqp://me:a,b@mq1/shop', 'amqp://me:a,b@[::1]:5673/shop']
+    """
+    before, hosts, after = _parts(url)
+    return [f"{before}{host.strip()}{after}" for host in hosts.split(",")]
+
+
+def _parts(url: str) -> tuple[str, str, str]:
+    """Return the text before the hosts, the hosts with their ports, and the rest."""
+    found = _NETLOC.match(url)
+    return (found[1], found[2], found[3]) if found else (url, "", "")
+
+
+def _node_address(url: str) -> str:
+    scheme, _, rest = url.partition(":")
     if scheme.lower() not in _RABBITMQ or not rest.startswith("//"):
         raise InvalidInput(
             "is not a RabbitMQ URL",
             remedy="use amqp:// or amqps://, or the embedded broker: embedded:////FILE",
-        )
-    if _SEVERAL.search(rest):
-        raise InvalidInput(
-            "contains several brokers", remedy="use one, or a load balancer in front of the cluster"
         )
     parts = _split(f"{_RABBITMQ[scheme.lower()]}:{rest}")
     query = f"?{parts.query}" if parts.query else ""

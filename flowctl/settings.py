@@ -53,6 +53,7 @@ _IN_QUERY = re.compile(r"(?i)([?&]\w*(?:password|secret|token|key)=)[^&#]*")
 _PASSWORD = re.compile(r"(://[^:/?#@]*:)[^/?#]*@")
 _UNQUOTED = re.compile(r"(://[^:/?#@]*:)(?!\d+[/?#]).*@")  # unescaped special characters
 _NO_PORT = re.compile(r"(://[^/?#@\[]*:)(?!\d*(?:[/?#]|$))[^/?#]*")  # no host
+_HOSTS = re.compile(r"\w+://[\w.-]+(?::\d+)?(?:,[\w.-]+(?::\d+)?)+(?:[/?][^@]*)?")  # no user
 Layer = tuple[Mapping[str, str], str]
 """Values by name, and their origin."""
 
@@ -194,6 +195,8 @@ def redact(url: str) -> str:
     ('amqp://me:***', 'amqp://[::1]:5672/')
     """
     url = _IN_QUERY.sub(r"\1***", url)
+    if _HOSTS.fullmatch(url):
+        return url
     shown = _PASSWORD.sub(r"\1***@", url)
     if shown == url:
         shown = _UNQUOTED.sub(r"\1***@", url)

@@ -11,11 +11,13 @@ import ssl
 import struct
 from collections.abc import Iterator
 from datetime import datetime
+from itertools import chain
 from pathlib import Path
 from urllib.parse import parse_qsl, unquote, urlsplit
 
 from msgspec import Struct
 
+from flowctl.addresses import nodes_of
 from flowctl.settings import Settings
 
 PATIENCE = 5.0
@@ -37,10 +39,12 @@ def in_use(settings: Settings) -> list[Certificate]:
     """Return the certificates of this host's connections; those of unreachable servers are omitted."""
     found: list[Certificate] = []
     if settings.state.startswith("postgres"):
-        found += _of_database(settings.state)
+        found += chain.from_iterable(map(_of_database, nodes_of(settings.state)))
     if settings.broker.startswith("amqps:"):
-        found += _of_broker(settings.broker)
-    return found
+        found += chain.from_iterable(map(_of_broker, nodes_of(settings.broker)))
+    # Of several nodes, the certificate that expires first.
+    first = {item.name: item for item in sorted(found, key=lambda item: item.expires_at)[::-1]}
+    return [first[name] for name in dict.fromkeys(item.name for item in found)]
 
 
 def _of_database(url: str) -> Iterator[Certificate]:
@@ -52,7 +56,7 @@ def _of_database(url: str) -> Iterator[Certificate]:
     host = options.get("host", unquote(parts.hostname or ""))
     mode = options.get("sslmode", "")
     is_verified = mode in _VERIFIED or (mode == "require" and "sslrootcert" in options)
-    is_one = "," not in parts.netloc + host  # a URL may list several servers
+    is_one = "," not in host + options.get("port", "")  # the options may list several servers
     if is_verified and is_one and host and not host.startswith("/"):
         context = ssl.create_default_context()
         if own:

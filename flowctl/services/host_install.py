@@ -14,6 +14,7 @@ from urllib.parse import parse_qs, urlsplit
 
 import msgspec
 
+from flowctl.addresses import nodes_of
 from flowctl.errors import FlowError, NotFound, Refused, TimedOut
 from flowctl.formatting import plural
 from flowctl.model.fleet import Agent
@@ -127,14 +128,15 @@ def check_shared(settings: Settings, hosts: Sequence[Address]) -> None:
 
 
 def is_local(url: str) -> bool:
-    """Return whether the server of a URL is reachable only from its own machine.
+    """Return whether a server of a URL is reachable only from its own machine.
 
     >>> is_local("amqp://me@localhost/"), is_local("postgresql:///db"), is_local("amqp://mq/")
     (True, True, False)
     """
-    parts = urlsplit(url)
-    host = parts.hostname or parse_qs(parts.query).get("host", [""])[0]
-    return not host or host.startswith(("/", *_LOCAL))
+    parts = [urlsplit(node) for node in nodes_of(url)]
+    listed = parse_qs(parts[0].query).get("host", [""])[0].split(",")
+    hosts = [part.hostname for part in parts if part.hostname] or listed
+    return any(not host or host.startswith(("/", *_LOCAL)) for host in hosts)
 
 
 def check_name(found: HostFacts, agents: Sequence[Agent]) -> None:

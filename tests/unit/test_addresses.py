@@ -55,7 +55,9 @@ def test_every_way_to_write_the_address_of_rabbitmq_means_one_place(
     [
         ("redis://mq:6379/0", "is not a RabbitMQ URL"),
         ("mq:5672", "is not a RabbitMQ URL"),
-        (f"amqp://me:{SECRET}@a//;amqp://me:{SECRET}@b//", "contains several brokers"),
+        (f"amqp://me:{SECRET}@a//;amqp://you:{SECRET}@b//", "contains several brokers"),
+        (f"amqp://me:{SECRET}@a,b:amqp/", "an invalid port"),
+        (f"amqp://me:{SECRET}@a,,b/", "an empty entry"),
         (f"amqp://me:{SECRET}#1@mq/", "a character that must be escaped"),
         (f"amqp://me:{SECRET}/1@mq/", "a character that must be escaped"),
         (f"amqp://me:{SECRET}@::1:5672/", "an IPv6 address without brackets"),

@@ -17,6 +17,7 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
+from flowctl.addresses import nodes_of
 from flowctl.broker.base import Broken, Delivery, Depth, QueuePosition, QueueSpec
 from flowctl.broker.rabbit import admin, export, probe, search
 from flowctl.broker.rabbit.address import is_by_network, parameters_of
@@ -64,7 +65,8 @@ class RabbitBroker:
         name = name or f"flowctl-{new_id()[-8:]}"
         self._place = redact(url)
         parameters = [
-            parameters_of(url, f"{name} {use}") for use in ("publish", "consume", "admin")
+            [parameters_of(node, f"{name} {use}") for node in nodes_of(url)]
+            for use in ("publish", "consume", "admin")
         ]
         self._loop = Loop(name)
         self._links = [RabbitConnection(self._loop, one, self._place) for one in parameters]

@@ -2,6 +2,8 @@
 
 Only its loop's thread uses it, except for `wait`. A hung broker closes no socket, so silence is
 detected: RabbitMQ sends something at least every half heartbeat, even during an alarm.
+
+Of several nodes, the first that answers is used. A silent one delays the next by `NEXT_NODE` only.
 """
 
 from __future__ import annotations
@@ -10,7 +12,7 @@ import logging
 import random
 import re
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from threading import Event
 from typing import Any
 
@@ -37,6 +39,8 @@ DENIED_RETRY_DELAY = 30.0
 """Seconds between attempts after a refused password, so that the account is not locked."""
 STABLE_AFTER = 30.0
 """Seconds after which a connection counts as stable and earlier failures are forgotten."""
+NEXT_NODE = 0.5
+"""Seconds without a connection after which the next node is tried as well."""
 _TICK = 5.0
 _NO_VHOST = (402, 530)
 _NOT_FOUND = re.compile(r"vhost '?(.*?)'? not found")
@@ -47,7 +51,7 @@ _log = logging.getLogger(__name__)
 class RabbitConnection:
     """One connection; `on_up` and `on_down` are called in the loop's thread."""
 
-    def __init__(self, loop: Loop, parameters: pika.URLParameters, place: str) -> None:
+    def __init__(self, loop: Loop, nodes: Sequence[pika.URLParameters], place: str) -> None:
         self.connection: Any = None
         """The open connection, or None."""
         self.blocked = ""
@@ -55,10 +59,14 @@ class RabbitConnection:
         self.on_up: list[Callable[[Any], None]] = []
         self.on_down: list[Callable[[str], None]] = []
         self.on_blocked: list[Callable[[], None]] = []
-        self._loop, self._parameters, self._place = loop, parameters, place
+        self._loop, self._nodes, self._place = loop, list(nodes), place
         self._clock: Clock = SystemClock()
-        self._attempt: Any = None
+        self._attempts: list[tuple[Any, pika.URLParameters]] = []
+        self._untried: list[pika.URLParameters] = []
+        self._refusal: ConnectionLoss | None = None
+        """Why a node denied us in this round of attempts; it says more than that another is down."""
         self._timer: Any = None
+        self._next_node: Any = None
         self._is_opened = False
         self._loss = ConnectionLoss("not connected yet")
         self._failures = 0
@@ -102,7 +110,7 @@ class RabbitConnection:
         if self.connection is not None:
             self.connection.abort(why)
         elif self._is_opened and self._timer is None:
-            self._attempt = None
+            self._abandon()
             self._lost(ConnectionLoss(why))
 
     def close(self, done: Callable[[], None]) -> None:
@@ -110,7 +118,8 @@ class RabbitConnection:
         self._is_opened = False
         self._loss = ConnectionLoss("this connection was closed")
         self._loop.forget(self._timer)
-        doomed = self.connection or self._attempt
+        self._abandon(keep=1)
+        doomed = self.connection or next((attempt for attempt, _ in self._attempts), None)
         if doomed is None or doomed.is_closed:
             done()
             return
@@ -125,19 +134,48 @@ class RabbitConnection:
     def _connect(self) -> None:
         self._timer = None
         if self._is_opened:
-            self._attempt = Connection(
-                self._parameters,
-                self._loop.io,
-                on_open_callback=self._opened,
-                on_open_error_callback=self._failed,
-                on_close_callback=self._closed,
-            )
+            self._untried, self._refusal = list(self._nodes), None
+            self._try_node()
+
+    def _try_node(self) -> None:
+        self._loop.forget(self._next_node)
+        node = self._untried.pop(0)
+        self._next_node = self._loop.later(NEXT_NODE, self._try_node) if self._untried else None
+        attempt = Connection(
+            node,
+            self._loop.io,
+            on_open_callback=self._opened,
+            on_open_error_callback=self._failed,
+            on_close_callback=self._closed,
+        )
+        self._attempts.append((attempt, node))
+
+    def _take(self, connection: Any) -> pika.URLParameters | None:
+        """End an attempt and return its node; None if it was abandoned before."""
+        for number, (attempt, node) in enumerate(self._attempts):
+            if attempt is connection:
+                del self._attempts[number]
+                return node
+        return None
+
+    def _abandon(self, keep: int = 0) -> None:
+        """Try no further node, and end all attempts but the first `keep`."""
+        self._loop.forget(self._next_node)
+        self._next_node, self._untried = None, []
+        self._attempts, abandoned = self._attempts[:keep], self._attempts[keep:]
+        for attempt, _ in abandoned:
+            if not (attempt.is_closed or attempt.is_closing):
+                attempt.close()
 
     def _opened(self, connection: Any) -> None:
-        if connection is not self._attempt:  # `drop` has replaced it
+        node = self._take(connection)
+        if node is None:
             connection.close()
             return
-        self._attempt, self.connection, self.blocked = None, connection, ""
+        self._abandon()
+        # If this connection is lost, its node is the least likely one to answer.
+        self._nodes = [*(other for other in self._nodes if other is not node), node]
+        self.connection, self.blocked = connection, ""
         self._since = self._clock.monotonic()
         self._received = (-1, self._since)
         connection.add_on_connection_blocked_callback(self._on_blocked)
@@ -149,9 +187,14 @@ class RabbitConnection:
             listener(connection)
 
     def _failed(self, connection: Any, error: BaseException) -> None:
-        if connection is self._attempt:
-            self._attempt = None
-            self._lost(read_loss(error))
+        if self._take(connection) is None:
+            return
+        loss = read_loss(error)
+        self._refusal = loss if loss.denied else self._refusal
+        if self._untried:
+            self._try_node()
+        elif not self._attempts:
+            self._lost(self._refusal or loss)
 
     def _closed(self, connection: Any, error: BaseException) -> None:
         if connection is not self.connection:

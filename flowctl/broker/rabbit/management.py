@@ -8,6 +8,7 @@ from urllib.parse import quote, unquote, urlsplit
 import requests
 from msgspec import Struct
 
+from flowctl.addresses import nodes_of
 from flowctl.broker.rabbit.address import tls_files
 from flowctl.broker.rabbit.arguments import UNTRUSTED, network_exchange
 from flowctl.broker.rabbit.permissions import RESERVED, permissions_of
@@ -32,15 +33,14 @@ class RabbitAccounts:
     """The users of a server and their permissions in one virtual host."""
 
     def __init__(self, broker: str, address: str = "") -> None:
-        """`broker` is its AMQP URL; `address` that of the HTTP API, by default on the same host.
+        """`broker` is its AMQP URL; `address` that of the HTTP API, by default on the same hosts.
 
         Both may contain a user and a password; those of the AMQP URL are the default.
         """
-        amqp, http = urlsplit(broker), urlsplit(address)
-        scheme, port = PORTS[amqp.scheme]
-        host = f"[{amqp.hostname}]" if ":" in (amqp.hostname or "") else amqp.hostname
-        self._base = f"{scheme}://{host or 'localhost'}:{port}"
+        amqp, http = urlsplit(nodes_of(broker)[0]), urlsplit(address)
+        self._base, *self._others = map(_default_address, nodes_of(broker))
         if address:
+            self._others = []
             self._base = http._replace(netloc=http.netloc.rpartition("@")[2]).geturl().rstrip("/")
         giver = http if http.username else amqp
         self._user = unquote(giver.username or "guest")
@@ -130,6 +130,9 @@ class RabbitAccounts:
                 remedy=UNTRUSTED,
             ) from error
         except requests.RequestException as error:
+            if self._others:  # all requests may be repeated
+                self._base = self._others.pop(0)
+                return self._ask(method, *path, json=json)
             raise BrokerUnavailable(
                 f"the management API of RabbitMQ does not answer at {self._base}",
                 remedy="run `rabbitmq-plugins enable rabbitmq_management` on its host, "
@@ -154,6 +157,13 @@ class RabbitAccounts:
 
 _DIRECT = {"type": "direct", "durable": True}
 _PATTERNS = ("configure", "write", "read")
+
+
+def _default_address(node: str) -> str:
+    amqp = urlsplit(node)
+    scheme, port = PORTS[amqp.scheme]
+    host = f"[{amqp.hostname}]" if ":" in (amqp.hostname or "") else amqp.hostname
+    return f"{scheme}://{host or 'localhost'}:{port}"
 
 
 def _login(user: dict[str, Any]) -> dict[str, str]:

@@ -56,7 +56,7 @@ def test_an_attempt_that_an_error_ended_is_repeated(monkeypatch: pytest.MonkeyPa
 
     monkeypatch.setattr(connection, "Connection", connect)
     loop = Loop("test")
-    link = RabbitConnection(loop, URLParameters("amqp://127.0.0.1"), "the broker")
+    link = RabbitConnection(loop, [URLParameters("amqp://127.0.0.1")], "the broker")
     loop.call(link.open)
     try:
         assert repeated.wait(PATIENCE)
