@@ -5,7 +5,8 @@ from __future__ import annotations
 from concurrent.futures import Future
 from typing import Any
 
-from flowctl.errors import PublishFailed
+from flowctl.broker.rabbit.connection import RabbitConnection
+from flowctl.errors import BrokerUnavailable, PublishFailed
 
 
 class Batch:
@@ -33,3 +34,15 @@ class Batch:
             self.future.set_result(None)
         else:
             self.future.set_exception(error)
+
+
+def late(link: RabbitConnection, left: int, timeout: float) -> BrokerUnavailable:
+    """Return why `left` messages were not confirmed in time."""
+    if link.connection is None:
+        return link.error()
+    if link.blocked:
+        return BrokerUnavailable(
+            f"the broker accepts no messages now ({link.blocked})",
+            remedy="free memory or disk space on the broker's host; publishing then continues",
+        )
+    return BrokerUnavailable(f"{left} messages were not confirmed within {timeout:g} s")

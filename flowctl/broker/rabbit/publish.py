@@ -25,7 +25,7 @@ from flowctl.broker.rabbit.arguments import (
     refused_name,
     size_limit,
 )
-from flowctl.broker.rabbit.batch import Batch
+from flowctl.broker.rabbit.batch import Batch, late
 from flowctl.broker.rabbit.channel_script import ScriptRunner, ignore_delivery
 from flowctl.broker.rabbit.codec import (
     Confirm,
@@ -37,10 +37,12 @@ from flowctl.broker.rabbit.codec import (
 from flowctl.broker.rabbit.connection import RabbitConnection, is_missing, refusal_of
 from flowctl.broker.rabbit.loop import Loop
 from flowctl.broker.rabbit.probe import accepted
+from flowctl.broker.rabbit.renewal import ChannelRenewal
 from flowctl.broker.rabbit.replies import ADDRESS, NOWHERE, OnAnswers
 from flowctl.broker.rabbit.topology import Topology
 from flowctl.broker.rabbit.window import UnconfirmedPublishes
 from flowctl.broker.rabbit.wire import header_of
+from flowctl.clock import SystemClock
 from flowctl.errors import BrokerDenied, BrokerUnavailable, Malformed, PublishFailed
 from flowctl.model.messages import Outgoing
 
@@ -108,6 +110,7 @@ class Publisher:
         self._window: UnconfirmedPublishes[PendingMessage] = UnconfirmedPublishes(
             WINDOW, WINDOW_BYTES
         )
+        self._renewal: ChannelRenewal[PendingMessage] = ChannelRenewal(SystemClock())
         self._channel: Any = None
         self._ready = False
         self._accepted = False
@@ -156,7 +159,7 @@ class Publisher:
 
     def stop(self, error: BrokerUnavailable) -> None:
         """Fail all unconfirmed messages; call it in the loop's thread."""
-        for item in [*self._window.lost(), *self._waiting]:
+        for item in [*self._renewal.reset(), *self._window.lost(), *self._waiting]:
             item.batch.end(error)
         self._waiting.clear()
         self._waiting_bytes = 0
@@ -182,20 +185,10 @@ class Publisher:
 
     def _expire(self, batch: Batch, timeout: float) -> None:
         if not batch.future.done():
-            batch.end(self._late(batch.left, timeout))
+            batch.end(late(self._link, batch.left, timeout))
         # While the broker is unavailable nothing is sent that would remove them: they would accumulate.
         while self._waiting and self._waiting[0].dead:
             self._waiting_bytes -= len(self._waiting.popleft().body)
-
-    def _late(self, left: int, timeout: float) -> BrokerUnavailable:
-        if self._link.connection is None:
-            return self._link.error()
-        if self._link.blocked:
-            return BrokerUnavailable(
-                f"the broker accepts no messages now ({self._link.blocked})",
-                remedy="free memory or disk space on the broker's host; publishing then continues",
-            )
-        return BrokerUnavailable(f"{left} messages were not confirmed within {timeout:g} s")
 
     # -- the channel ------------------------------------------------------------------------
 
@@ -237,6 +230,7 @@ class Publisher:
             self._on_answers([salvage(content.properties, content.body)])
 
     def _on_down(self, _why: str) -> None:
+        self._renewal.connection_lost()
         self._take_back()
         if self._link.denied:
             self.stop(self._link.error())
@@ -269,7 +263,7 @@ class Publisher:
     def _take_back(self) -> None:
         """Put unconfirmed messages before the waiting ones, in their order."""
         self._channel, self._ready, self.reply_address = None, False, ""
-        under_way = [item for item in self._window.lost() if not item.dead]
+        under_way = [i for i in (*self._renewal.reset(), *self._window.lost()) if not i.dead]
         for item in under_way:
             item.repeat()
             self._waiting_bytes += len(item.body)
@@ -360,9 +354,15 @@ class Publisher:
         for item in self._window.settled(confirm.number, confirm.multiple):
             if item.returned:
                 self._settle(item, "unroutable")
-            else:
-                why = self._topology.why_refused(item.queue) if confirm.is_refused else ""
-                self._settle(item, why)
+            elif not confirm.is_refused:
+                self._renewal.working.add(item.queue)
+                self._settle(item)
+            elif not self._renewal.holds(item.queue, item):
+                self._settle(item, self._topology.why_refused(item.queue))
+        if self._renewal.is_wanted:
+            self._ready = False
+            if not len(self._window) and self._channel.is_open:
+                self._channel.close()
         self._pump()
 
     def _settle(self, item: PendingMessage, reason: str = "") -> None:

@@ -1,0 +1,17 @@
+"""When a refusal replaces the publishing channel."""
+
+from types import SimpleNamespace
+
+from flowctl.broker.rabbit.renewal import INTERVAL, ChannelRenewal
+
+
+def test_only_a_queue_that_never_accepted_anything_replaces_the_channel() -> None:
+    times = [0.0]
+    renewal = ChannelRenewal(SimpleNamespace(monotonic=lambda: times[-1]))
+    renewal.working.add("full")
+    assert [renewal.holds(queue, "message") for queue in ("full", "leaderless")] == [False, False]
+    times.append(INTERVAL)
+    assert not renewal.holds("full", "message")
+    assert not renewal.is_wanted
+    assert not renewal.holds("leaderless", "message")
+    assert renewal.is_wanted
