@@ -30,6 +30,7 @@ from flowctl.errors import (
 )
 from flowctl.forking import sever
 from flowctl.settings import redact
+from flowctl.state import postgres_hosts
 from flowctl.state.account_errors import explained
 from flowctl.state.drivers import PATIENCE, Channel, Driver, DriverError, Kind, Mode, Rows
 from flowctl.state.postgres_commit import PROCEDURE
@@ -41,9 +42,11 @@ _LIMITS = (
     " SET LOCAL statement_timeout = 30000;"
     " SET LOCAL idle_in_transaction_session_timeout = 30000;"
 )
+_STARTED = "extract(epoch from pg_postmaster_start_time())::text"
+"""Identifies one run of one server."""
 _BEGIN = {
     Mode.SNAPSHOT: f"BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; {_LIMITS}",
-    Mode.WRITE: f"BEGIN; {_LIMITS} SELECT pg_current_xact_id()::text",
+    Mode.WRITE: f"BEGIN; {_LIMITS} SELECT pg_current_xact_id()::text || ' ' || {_STARTED}",
     Mode.HOT: f"BEGIN; {_LIMITS}",
     Mode.LOSSY: f"BEGIN; {_LIMITS} SET LOCAL synchronous_commit = off",
 }
@@ -138,7 +141,7 @@ class PostgresDriver(Driver):
         from psycopg2.extensions import parse_dsn
 
         try:
-            return _CONNECTION | parse_dsn(url)
+            return _CONNECTION | postgres_hosts.with_defaults(parse_dsn(url))
         except self.errors as error:
             raise Misconfigured(f"{self.place}: {str(error).strip()}") from error
 
@@ -155,6 +158,7 @@ class PostgresDriver(Driver):
     def connect(self) -> Any:
         """Return a new connection in autocommit."""
         connection = self._driver.connect(**self._dsn | self._in_time())
+        self._dsn = postgres_hosts.preferring(self._dsn, connection.info.host, connection.info.port)
         connection.autocommit = True
         # A pooler may reuse a session that still listens: its notifications would accumulate.
         connection.notifies = deque(maxlen=0)
@@ -232,10 +236,20 @@ class PostgresDriver(Driver):
         return _Notifications(self._driver.connect(**self._dsn))
 
     def fate(self, cursor: Any, transaction: str) -> bool | None:
-        """Query the commit log of the server."""
-        cursor.execute("SELECT pg_xact_status(%s::xid8)", (transaction,))
-        word = cursor.fetchone()[0]
-        return None if word == "in progress" else word == "committed"
+        """Query the commit log of the server.
+
+        A server that crashed, or a standby that was promoted, assigns the numbers of transactions that
+        it never received again. There, a committed one of this number may be another.
+        """
+        number, started = transaction.split()
+        try:
+            cursor.execute(f"SELECT pg_xact_status(%s::xid8), {_STARTED}", (number,))
+        except self._driver.errors.InvalidParameterValue:  # "is in the future"
+            return False
+        word, present = cursor.fetchone()
+        if word == "in progress" or (word == "committed" and present != started):
+            return None
+        return bool(word == "committed")
 
     def is_usable(self, connection: Any) -> bool:
         """Return whether the connection is open and outside of a transaction."""
@@ -248,7 +262,8 @@ class PostgresDriver(Driver):
     def understand(self, error: Exception) -> DriverError:
         """Classify an error of psycopg2."""
         code = getattr(error, "pgcode", None) or ""
-        text = f"{self.place}: {_PREAMBLE.sub('', ' '.join(str(error).split()))}"
+        said = " ".join(str(error).split())
+        text = f"{self.place}: {postgres_hosts.reasons(said) or _PREAMBLE.sub('', said)}"
         if code in {"42P01", "42703"}:
             return DriverError(Kind.SCHEMA, StateUnavailable(text))
         if code in _AGAIN or code.startswith("53"):

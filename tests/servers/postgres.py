@@ -55,11 +55,20 @@ class PostgresServer:
     """One server; the constructor makes its folder, `start` starts it, `close` leaves nothing.
 
     With `careful` it writes to the disk as a real one; without, it is quicker and only a power cut
-    could tell the difference.
+    could tell the difference. With `primary` it is a streaming standby of that running server.
     """
 
-    def __init__(self, *, careful: bool = False) -> None:
-        self.folder = Path(tempfile.mkdtemp(prefix="flowctl-postgres-"))
+    def __init__(
+        self,
+        *,
+        careful: bool = False,
+        parent: Path | None = None,
+        primary: PostgresServer | None = None,
+    ) -> None:
+        self.folder = Path(tempfile.mkdtemp(prefix="flowctl-postgres-", dir=parent))
+        self.options: dict[str, str] = {}
+        self.env: dict[str, str] = {}
+        """Further settings and environment variables for the next start."""
         self.port = free_port()
         self._careful = careful
         self._names = count(1)
@@ -75,6 +84,9 @@ class PostgresServer:
             stderr=subprocess.DEVNULL,
             start_new_session=True,
         )
+        if primary is not None:
+            self._run("pg_basebackup", "-d", primary.url, "-D", "data", "-RN", "-c", "fast")
+            return
         self._run(
             "initdb",
             "-D",
@@ -93,6 +105,10 @@ class PostgresServer:
     def url(self) -> str:
         """The URL of the database that every server has."""
         return self.url_of("postgres")
+
+    @property
+    def is_running(self) -> bool:
+        return self._process is not None and self._process.poll() is None
 
     def url_of(self, database: str, *, port: int | None = None) -> str:
         """The URL of one database, through another port where a proxy stands before the server."""
@@ -121,6 +137,24 @@ class PostgresServer:
     def kill(self) -> None:
         """End the server without any warning."""
         self._end(signal.SIGKILL)
+
+    def crash(self) -> None:
+        """End the server and all its processes at once, without a checkpoint."""
+        self._end(signal.SIGQUIT)
+
+    def replicate_to(self, standby: PostgresServer) -> None:
+        """Start a standby, and confirm commits only when it has them."""
+        standby.start()
+        self.query("ALTER SYSTEM SET synchronous_standby_names = '*'")
+        self.query("SELECT pg_reload_conf()")
+        deadline, pause = time.monotonic() + 180, Event()
+        while self.query("SELECT sync_state FROM pg_stat_replication") != "sync":
+            assert time.monotonic() < deadline, f"the standby does not follow\n{standby.log()}"
+            pause.wait(0.05)
+
+    def promote(self) -> None:
+        """Make this standby a primary."""
+        assert self.query("SELECT pg_promote(true, 170)") == "t", self.log()
 
     def recover(self) -> None:
         """Let the server run, whatever a failed test has left."""
@@ -172,12 +206,14 @@ class PostgresServer:
             "fsync": "on" if self._careful else "off",
             "full_page_writes": "on" if self._careful else "off",
             "log_min_messages": "warning",
+            **self.options,
         }
         chosen = [word for name, value in options.items() for word in ("-c", f"{name}={value}")]
         with (self.folder / "server.out").open("ab") as out:
             process = subprocess.Popen(
                 [self._program("postgres"), "-D", "data", *chosen],
                 cwd=self.folder,
+                env=os.environ | self.env,
                 stdin=subprocess.DEVNULL,
                 stdout=out,
                 stderr=out,

@@ -42,12 +42,24 @@ def installed() -> bool:
 
 
 class RabbitServer:
-    """One node; the constructor makes its folder, `start` starts it, `close` leaves nothing."""
+    """One node; the constructor makes its folder, `start` starts it, `close` leaves nothing.
 
-    def __init__(self) -> None:
-        self.folder = Path(tempfile.mkdtemp(prefix="flowctl-rabbit-"))
+    It listens on `address`. With `seed` it joins the cluster of that running node at its first start.
+    """
+
+    def __init__(
+        self,
+        *,
+        address: str = "127.0.0.1",
+        parent: Path | None = None,
+        seed: RabbitServer | None = None,
+    ) -> None:
+        self._address, self._seed = address, seed
+        self.folder = Path(tempfile.mkdtemp(prefix="flowctl-rabbit-", dir=parent))
         self.port, self._dist, self._epmd = free_port(), free_port(), free_port()
-        self._node = f"flowctl{self.port}@localhost"
+        if seed is not None:
+            self._epmd = seed._epmd
+        self._node: str = f"flowctl{self.port}@localhost"
         self._as = {"user": "rabbitmq", "group": "rabbitmq", "extra_groups": []}
         if os.getuid() != 0:
             self._as = {}
@@ -99,7 +111,7 @@ class RabbitServer:
 
     def start(self, timeout: float = 240.0) -> None:
         """Start the node and wait until it accepts connections."""
-        if self._names is None:
+        if self._names is None and self._seed is None:
             self._names = self._spawn(
                 "epmd", ["epmd", "-port", str(self._epmd), "-address", "127.0.0.1"]
             )
@@ -125,6 +137,15 @@ class RabbitServer:
 
     def resume(self) -> None:
         os.kill(self.pid, signal.SIGCONT)
+
+    def leaders(self) -> int:
+        """Return how many quorum queues this node leads."""
+        found = "length([N || {N, leader} <- ets:tab2list(ra_state)])"
+        return int(self._evaluate(found).strip("{ok, }\n"))
+
+    def running_nodes(self) -> int:
+        """Return how many nodes of its cluster this node sees running."""
+        return int(self._evaluate("length(rabbit_nodes:all_running())").strip("{ok, }\n"))
 
     def limit_memory(self, most: str) -> None:
         """Have the node raise its alarm where it uses more than that."""
@@ -254,14 +275,14 @@ class RabbitServer:
 
     def _write_files(self) -> None:
         (self.folder / "rabbitmq.conf").write_text(
-            f"listeners.tcp.1 = 127.0.0.1:{self.port}\n"
+            f"listeners.tcp.1 = {self._address}:{self.port}\n"
             f"default_user = flow\ndefault_pass = {PASSWORD}\n"
             "loopback_users = none\n"
             "cluster_name = flowctl-tests\n"
             "raft.wal_max_size_bytes = 64000000\n"
             "disk_free_limit.absolute = 50MB\n"
             "vm_memory_high_watermark.absolute = 1GB\n"
-            "log.file.level = warning\n"
+            "log.file.level = warning\n" + self._cluster_settings()
         )
         (self.folder / "enabled_plugins").write_text("[].\n")
         cookie = self.folder / ".erlang.cookie"
@@ -273,6 +294,14 @@ class RabbitServer:
         if self._as:
             for path in (self.folder, *self.folder.iterdir()):
                 shutil.chown(path, "rabbitmq", "rabbitmq")
+
+    def _cluster_settings(self) -> str:
+        if self._seed is None:
+            return ""
+        return (
+            "cluster_formation.peer_discovery_backend = classic_config\n"
+            f"cluster_formation.classic_config.nodes.1 = {self._seed._node}\n"
+        )
 
     def _write_home(self) -> None:
         """Make an installation without most plugins: Erlang looks for each module in all their folders."""

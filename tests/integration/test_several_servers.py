@@ -1,0 +1,152 @@
+"""URLs that list the nodes of a RabbitMQ cluster, or a Postgres primary and its standby."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterator
+from contextlib import closing, suppress
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import pytest
+
+from flowctl.broker.base import QueueSpec
+from flowctl.broker.connect import open_broker
+from flowctl.broker.rabbit.management import RabbitAccounts
+from flowctl.errors import BrokerDenied, BrokerUnavailable, PublishFailed, StateUnavailable
+from flowctl.model.ids import new_id
+from flowctl.services.host_install import is_local
+from flowctl.settings import load, redact
+from flowctl.state.drivers import Mode
+from flowctl.state.postgres import PostgresDriver
+from flowctl.state.store import open_store
+from tests.cluster import until
+from tests.inbox import consuming, outgoing, publish
+from tests.servers.ports import free_port
+from tests.servers.postgres import PostgresServer
+from tests.servers.proxy import Proxy
+from tests.servers.rabbitmq import PASSWORD
+from tests.stores import apply, shop
+
+
+def listing(url: str, *ports: int | None) -> str:
+    hosts = ",".join(f"127.0.0.1:{port}" for port in ports)
+    return url.replace(f"127.0.0.1:{urlsplit(url).port}", hosts)
+
+
+@pytest.fixture
+def silent() -> Iterator[int]:
+    """A port that accepts connections and never answers."""
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        yield server.getsockname()[1]
+
+
+def test_lists_are_settings_like_other_urls(tmp_path: Path) -> None:
+    urls = "amqp://me:x@a:1,[::1]:2,c/v?heartbeat=5", "postgresql://a:1,b:2/db"
+    found = load(
+        {"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_BROKER": urls[0], "FLOWCTL_STATE": urls[1]}
+    )
+    assert (found.broker, found.state) == urls
+    assert [redact(url) for url in urls] == [urls[0].replace(":x@", ":***@"), urls[1]]
+    assert [is_local(url) for url in ("amqp://a:1,localhost:2/", urls[1])] == [True, False]
+
+
+@pytest.mark.rabbit
+def test_the_first_node_that_answers_is_used(
+    rabbit_url: str, silent: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("flowctl.broker.rabbit.connection.NEXT_NODE", 0.1)
+    port = urlsplit(rabbit_url).port or 0
+    with closing(Proxy(port)) as first, closing(Proxy(port)) as second:
+        second.cut(refuse=True)
+        url = listing(rabbit_url, free_port(), silent, first.port, second.port)
+        with closing(open_broker(url, patience=180)) as broker:
+            queue = f"test.{new_id()[:10]}"
+            broker.declare([QueueSpec(name=queue)])
+            with consuming(broker, queue) as inbox:
+                second.mend()
+                first.cut(refuse=True)
+                inbox.wait_state(False)
+                publish(broker, queue, 3)
+                inbox.wait(3)
+            broker.delete(queue, if_empty=False)
+
+
+@pytest.mark.rabbit
+def test_a_refusal_after_a_lost_connection_is_repeated_on_a_new_channel(
+    rabbit_url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A queue without a leader refuses as a full one does; only the latter needs no cluster."""
+    monkeypatch.setattr("flowctl.broker.rabbit.renewal.ELECTION", 600.0)
+    queue = f"test.{new_id()[:10]}"
+    with (
+        closing(Proxy(urlsplit(rabbit_url).port or 0)) as proxy,
+        closing(open_broker(listing(rabbit_url, proxy.port), patience=180)) as broker,
+    ):
+        broker.declare([QueueSpec(name=queue, max_length=1)])
+
+        def is_refused() -> bool:
+            with suppress(PublishFailed):
+                return not publish(broker, queue, 1)
+            return True
+
+        until(is_refused, "the queue is full")
+        channel = broker._publisher._channel
+        proxy.cut()
+        until(lambda: broker._publisher._channel not in (None, channel), "it reconnects")
+        channel = broker._publisher._channel
+        sent = broker.publish_soon([outgoing(queue, "late")])
+        until(lambda: sent.done() or channel.is_closed, "the channel is replaced")
+        assert not sent.done()
+        broker.purge(queue)
+        sent.result(180)
+        broker.delete(queue, if_empty=False)
+
+
+@pytest.mark.rabbit
+def test_a_wrong_password_is_reported_although_another_node_is_down(rabbit_url: str) -> None:
+    url = listing(rabbit_url, urlsplit(rabbit_url).port, free_port()).replace(PASSWORD, "wrong")
+    with closing(open_broker(url, patience=180)) as broker, pytest.raises(BrokerDenied):
+        broker.depth(["any"])
+
+
+def test_the_management_api_is_tried_on_each_node(monkeypatch: pytest.MonkeyPatch) -> None:
+    port = free_port()
+    monkeypatch.setattr("flowctl.broker.rabbit.management.PORTS", {"amqp": ("http", port)})
+    with pytest.raises(BrokerUnavailable, match=f"http://127.0.0.2:{port}"):
+        RabbitAccounts("amqp://me:x@127.0.0.1:1,127.0.0.2:2/").check()
+
+
+@pytest.mark.postgres
+def test_a_store_follows_the_primary_and_trusts_no_reused_transaction_number() -> None:
+    with closing(PostgresServer()) as primary:
+        primary.start()
+        with closing(PostgresServer(primary=primary)) as standby:
+            primary.replicate_to(standby)
+            url = listing(primary.url, standby.port, primary.port)
+            driver = PostgresDriver(url)
+            with closing(open_store(url)) as store:
+                store.migrate()  # not on the standby, which is listed first
+                apply(store, shop())
+                with closing(driver.connect()) as connection:
+                    unseen = driver.begin(connection.cursor(), Mode.WRITE)
+                    primary.crash()
+                with pytest.raises(StateUnavailable, match=r"read-only; .*refused"):
+                    raise driver.understand(_failure_to_connect(url)).error
+                standby.promote()
+                assert until(store.flows.networks, "it reconnects")[0].name == "shop"
+            connection = driver.connect()
+            try:
+                assert driver.fate(connection.cursor(), unseen) is False
+                standby.query("CREATE TABLE other ()")
+                assert standby.query(f"SELECT pg_xact_status('{unseen.split()[0]}')") == "committed"
+                assert driver.fate(connection.cursor(), unseen) is None
+            finally:
+                driver.hang_up(connection)
+
+
+def _failure_to_connect(url: str) -> Exception:
+    driver = PostgresDriver(url)
+    with pytest.raises(driver.errors) as failure:
+        driver.connect()
+    return failure.value
