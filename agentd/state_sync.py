@@ -30,7 +30,7 @@ from agentd.daemon_actions import (
 )
 from agentd.event_sources import QueueItem
 from agentd.inputs import AssignmentsRead, DatabaseUnavailable
-from flowctl.clock import Clock
+from flowctl.clock import Clock, host_offset
 from flowctl.errors import (
     FlowError,
     Misconfigured,
@@ -184,12 +184,14 @@ class StateSync(threading.Thread):
                 self._delete_worker(control, name)
 
     def _beat(self, control: Control, update: ReportAgent) -> None:
+        measured = resources.measure_host(self._folder, self._offer())
+        offset = round(host_offset(control.clock))
         agent = control.store.fleet.beat(
             msgspec.structs.replace(
                 self._description,
                 sentence=update.sentence,
                 status=update.status,
-                resources=resources.measure_host(self._folder, self._offer()),
+                resources=msgspec.structs.replace(measured, clock_offset=offset),
             )
         )
         if agent.requested_status is not self._requested:
@@ -221,7 +223,7 @@ class StateSync(threading.Thread):
             return
         assignments = tuple(control.store.fleet.assignments(self._description.name))
         self._requested = _requested(control, self._description.name)
-        self._set_requests(control.store.log_requests.live(self._clock.now()))
+        self._set_requests(control.store.log_requests.live(control.clock.now()))
         self._revision, self._listed_at, self._outage = revision, now, ""
         self._inbox.put(AssignmentsRead(assignments, self._requested))
         ended = self._clock.monotonic()

@@ -19,6 +19,9 @@ from typing import Protocol
 LEAST = 1.0
 """Minimum number of seconds for a reply of a server, even if less time is left."""
 
+TOLERANCE = 2.0
+"""Seconds by which the clock of a host may differ from that of the database and still be used."""
+
 _DEADLINE: ContextVar[float] = ContextVar("flowctl_deadline", default=inf)
 
 
@@ -44,6 +47,42 @@ class SystemClock:
     def monotonic(self) -> float:
         """Return the seconds of a clock that never goes backwards, for durations and deadlines."""
         return time.monotonic()
+
+
+class ClusterClock(SystemClock):
+    """The time of the database server, on which all hosts agree; that of this host until it is known.
+
+    Between two readings it advances with the time since boot, so a jump of this host's clock has no effect.
+    """
+
+    def __init__(self) -> None:
+        self._booted: float | None = None
+        """The cluster's time at the boot of this host."""
+
+    def follow(self, server: float) -> None:
+        """Set the clock to a reading of the server's, in seconds since 1970."""
+        host = time.time()
+        self._booted = (host if abs(host - server) <= TOLERANCE else server) - _since_boot()
+
+    def now(self) -> datetime:
+        """Return the current time, with time zone UTC."""
+        return datetime.fromtimestamp(time.time() - self.host_offset(), UTC)
+
+    def host_offset(self) -> float:
+        """Return the seconds by which this host's clock is ahead; 0 if it is about right."""
+        if self._booted is None:
+            return 0.0
+        offset = time.time() - _since_boot() - self._booted
+        return offset if abs(offset) > TOLERANCE / 2 else 0.0
+
+
+def host_offset(clock: Clock) -> float:
+    """Return the seconds by which this host's clock, and so the times of its files, are ahead of `clock`."""
+    return clock.host_offset() if isinstance(clock, ClusterClock) else 0.0
+
+
+def _since_boot() -> float:
+    return time.clock_gettime(time.CLOCK_BOOTTIME)  # unlike the monotonic clock, it counts sleep
 
 
 @cache

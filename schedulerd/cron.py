@@ -33,6 +33,8 @@ SHORTEST, LONGEST = 0.01, 5.0
 """Bounds of the seconds between checks; the time of the database is read at least that often."""
 RECORD_MISSED_AFTER = timedelta(seconds=5)
 """Skipped runs are recorded if the oldest was due more than this many seconds ago."""
+SET_BACK = timedelta(hours=3)
+"""A clock that is set back by more was wrong, as for cron(8): schedules continue from the new time."""
 
 
 @dataclass(slots=True)
@@ -64,6 +66,9 @@ class Cron:
         model = self._flow_cache.fresh()
         if model.revision != self._revision:
             self._follow(model)
+        for watched in self._active.values():
+            if watched.after - now > SET_BACK:
+                watched.after, watched.next_at = now, next_due(watched.schedule, now)
         due = {
             name: watched
             for name, watched in self._active.items()

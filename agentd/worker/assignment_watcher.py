@@ -19,6 +19,7 @@ from agentd.worker.identity import Identity
 from agentd.worker.provided_queues import provide
 from agentd.worker_timeouts import current
 from flowctl.broker.base import QueueSpec
+from flowctl.clock import host_offset
 from flowctl.errors import FlowError, Unavailable
 from flowctl.model.flow import Argument, Task
 from flowctl.model.ids import alone
@@ -144,7 +145,8 @@ class AssignmentWatcher:
             seen = home.with_name(f"{home.name}.alive").stat().st_mtime
         except OSError:
             return None
-        return self._control.clock.now().timestamp() - seen
+        clock = self._control.clock
+        return clock.now().timestamp() + host_offset(clock) - seen
 
     def show_tasks(self, tasks: tuple[Task, ...]) -> None:
         """Record the functions that the executors found."""

@@ -29,6 +29,13 @@ class Resources(Struct, frozen=True, kw_only=True):
     """`podman` if the host has it, but the systemd unit of the agent forbids its use."""
     offer: Offer = Offer()
     """What the agent of the host offers for reservations."""
+    clock_offset: int = 0
+    """Seconds by which its clock is ahead of the database's; 0 if it is about right."""
+
+    @property
+    def is_disk_full(self) -> bool:
+        """Whether less than a megabyte is free."""
+        return bool(self.disk_total) and self.disk_free < 1024**2
 
 
 class Node(Record, frozen=True, kw_only=True):

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, cast
 
 from msgspec import structs
 
-from flowctl.clock import Clock, SystemClock
+from flowctl.clock import Clock, ClusterClock, SystemClock
 from flowctl.errors import Denied, StateUnavailable
 from flowctl.forking import Lock, ProcessBound
 from flowctl.model.access import Right, Token
@@ -173,7 +173,7 @@ def open_control(
     """
     from flowctl.state.store import open_store
 
-    clock = clock or SystemClock()
+    clock = clock or ClusterClock()
     store = open_store(settings.state, clock=clock)
     door = LazyBroker(lambda: _open_broker(settings, name, patience, store, clock))
     try:

@@ -256,12 +256,14 @@ def _clock(control: Control) -> Iterator[Finding]:
         for agent in fleet.agents(control)
         if (agent.heartbeat_at - now).total_seconds() > _SKEW
     ]
+    wrong = obstacles.wrong_clocks(control, fleet.agents(control))
     if ahead:
-        said = f"the clock of {', '.join(ahead)} is ahead of the clock here"
+        wrong.append(f"the clock of {', '.join(ahead)} is ahead of the clock here")
+    for said in wrong:
         yield Finding(
             check="clock", grade="warn", said=said, remedy="run a time service on all hosts"
         )
-    else:
+    if not wrong:
         yield Finding(check="clock", grade="ok", said=f"{now:%Y-%m-%d %H:%M:%S} UTC")
 
 

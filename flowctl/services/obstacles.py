@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from msgspec import Struct
 
+from flowctl.clock import host_offset
 from flowctl.errors import BrokerUnavailable, Denied, StateUnavailable
-from flowctl.model.fleet import Agent, Lease
-from flowctl.model.states import AgentStatus, Desired
+from flowctl.formatting import duration, plural
+from flowctl.model.fleet import Agent, Lease, Worker
+from flowctl.model.states import AgentStatus, Desired, WorkerStatus
 from flowctl.services.control import Control
 
 FREE_RESOURCES = "free memory or disk space on the broker's host"
@@ -49,6 +51,39 @@ def without_agent(agents: Iterable[Agent]) -> Reason | None:
         return NO_AGENT
     what = "all running agents are drained: no new workers are placed"
     return Reason(what=what, remedy=f"flowctl agent resume {drained}")
+
+
+def on_hosts(agents: Sequence[Agent], workers: Iterable[Worker]) -> list[tuple[str, str]]:
+    """Return the running agents whose disk is full or whose workers lack a server, each with a sentence."""
+    reasons: dict[str, list[str]] = {}
+    for worker in workers:
+        if worker.status is WorkerStatus.UNREACHABLE:
+            reasons.setdefault(worker.agent, []).append(worker.reason.partition("\n")[0])
+    found = []
+    for agent in agents:
+        if agent.status is not AgentStatus.RUNNING:
+            continue  # what it reported last is out of date
+        if agent.resources.is_disk_full:
+            found.append((agent.name, f"the disk of agent {agent.name} is full"))
+        if why := reasons.get(agent.name):
+            who = f"{plural(len(why), 'worker')} on agent {agent.name}"
+            found.append((agent.name, f"{who} cannot work: {why[0]}"))
+    return found
+
+
+def wrong_clocks(control: Control, agents: Iterable[Agent]) -> list[str]:
+    """Return a sentence for each host whose clock differs from the database's."""
+    offsets = {
+        f"agent {agent.name}": agent.resources.clock_offset
+        for agent in agents
+        if agent.status is AgentStatus.RUNNING
+    } | {"this host": round(host_offset(control.clock))}
+    return [
+        f"the clock of {name} is {duration(abs(offset))} "
+        f"{'ahead of' if offset > 0 else 'behind'} the database's"
+        for name, offset in offsets.items()
+        if offset
+    ]
 
 
 def database(control: Control) -> Reason | None:

@@ -63,6 +63,7 @@ def overview(control: Control, network: str = "") -> Overview:
         *([nowhere.message] if (nowhere := unknown(control, network)) else []),
         *([unwritable.what] if (unwritable := obstacles.database(control)) else []),
         *_problems(leader, agents, processors),
+        *(sentence for _, sentence in obstacles.on_hosts(agents, workers)),
         *_lost(control),
         *trouble,
         *(alert.sentence for alert in control.store.alerts.list() if alert.kind == "adaptor"),
@@ -79,6 +80,7 @@ def overview(control: Control, network: str = "") -> Overview:
         notes=(
             *map(harmless, _notes(processors, rows or (), dead)),
             *(item.sentence for item in updates(control, processors)),
+            *obstacles.wrong_clocks(control, agents),
         ),
     )
 

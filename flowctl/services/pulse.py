@@ -43,6 +43,7 @@ def take(control: Control, network: str = "") -> Pulse:
     calls = metrics.of(control, "cluster", "all", minutes=metrics.RECENT, points=_POINTS)
     findings = (
         *_daemons(control, leader, agents, broker=broker),
+        *_hosts(control, agents, network),
         *_processors(processors),
         *_queues(queues, processors),
         *_failed(control, network),
@@ -101,6 +102,14 @@ def _daemons(
             what = f"host {agent.name} is {agent.status}: no heartbeat for {silent}, {moved}"
             wanted = {"requested_status": str(agent.requested_status)}
             yield Finding(what, "agent", agent.name, document=wanted)
+
+
+def _hosts(control: Control, agents: Sequence[Agent], network: str) -> Iterator[Finding]:
+    if control.networks:
+        return
+    wanted = {agent.name: {"requested_status": str(agent.requested_status)} for agent in agents}
+    for name, what in obstacles.on_hosts(agents, control.store.fleet.workers(network=network)):
+        yield Finding(what, "agent", name, document=wanted[name])
 
 
 def _processors(processors: Iterable[Processor]) -> Iterator[Finding]:

@@ -19,7 +19,7 @@ from functools import cache, partial, wraps
 from itertools import count
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
-from flowctl.clock import Clock, SystemClock, time_left
+from flowctl.clock import TOLERANCE, Clock, ClusterClock, SystemClock, time_left
 from flowctl.errors import FlowError, InvalidInput, OutcomeUnknown, SchemaMismatch, StateUnavailable
 from flowctl.forking import PATIENCE as FORK_PATIENCE
 from flowctl.forking import ProcessBound, notice
@@ -28,6 +28,8 @@ from flowctl.state.drivers import PATIENCE, Driver, Kind, Mode
 T = TypeVar("T")
 P = ParamSpec("P")
 R = TypeVar("R", bound="Repository")
+CLOCK_INTERVAL = 10.0
+"""Seconds after which the next unit of work reads the server's clock again."""
 
 
 class _Session:
@@ -88,6 +90,9 @@ class Database(ProcessBound):
         self._wanted = wanted
         self._timer = SystemClock()
         self._pause = threading.Event()
+        self._clock_due = 0.0
+        self.lost_at: float | None = None
+        """The monotonic time since which the server is unreachable; None while it answers."""
         self._begin()
         self.compiler = driver.compiler(self.execute)
         self.statements = _statements(driver.name)
@@ -206,12 +211,15 @@ class Database(ProcessBound):
     def _persist(self, session: _Session, work: Callable[[], T], mode: Mode, deadline: float) -> T:
         for attempt in count(1):
             try:
-                return self._once(session, work, mode)
+                value = self._once(session, work, mode)
             except _Unknown as lost:
                 if self._took_effect(session, lost.transaction):
                     return lost.value  # type: ignore[no-any-return]
             except self.driver.errors as error:
                 self._recover(session, error, deadline)
+            else:
+                self.lost_at = None
+                return value
             self._wait(attempt)
         raise AssertionError
 
@@ -220,9 +228,20 @@ class Database(ProcessBound):
         session.working = True
         try:
             with self.driver.at_work():
+                if self.driver.now and self._timer.monotonic() >= self._clock_due:
+                    self._read_clock()
                 return work() if mode is Mode.READ else self._transact(session, work, mode)
         finally:
             session.working = False
+
+    def _read_clock(self) -> None:
+        asked = self._timer.monotonic()
+        if isinstance(self.clock, ClusterClock):
+            server = self.execute(f"SELECT {self.driver.now}").fetchone()[0] / 1e6
+            if self._timer.monotonic() - asked > TOLERANCE / 2:
+                return  # too old to compare with
+            self.clock.follow(server)
+        self._clock_due = asked + CLOCK_INTERVAL
 
     def _transact(self, session: _Session, work: Callable[[], T], mode: Mode) -> T:
         cursor = session.connection.cursor()
@@ -260,7 +279,9 @@ class Database(ProcessBound):
         trouble = self.driver.understand(error)
         if trouble.kind is Kind.SCHEMA:
             raise self._mismatch(session) or trouble.error from error
-        if trouble.kind is Kind.LOST:
+        is_lost = trouble.kind is Kind.LOST
+        self.lost_at = (self.lost_at or self._timer.monotonic()) if is_lost else None
+        if is_lost:
             session.hang_up()
         if trouble.kind is Kind.FINAL or self._timer.monotonic() >= deadline:
             raise trouble.error from error

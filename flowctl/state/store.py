@@ -196,6 +196,11 @@ class Store:
         """
         self._schema.touch()
 
+    @property
+    def lost_at(self) -> float | None:
+        """The monotonic time since which the server is unreachable; None while it answers."""
+        return self._database.lost_at
+
     def dump(self) -> dict[str, Any]:
         """Return all tables as lists of rows of plain JSON values."""
         return self._schema.dump()

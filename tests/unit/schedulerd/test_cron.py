@@ -234,3 +234,13 @@ def test_it_rests_until_something_is_due(clock, declare, cron):
     assert cron.rest(clock.now()) == SHORTEST
     cron.fire(clock.now())
     assert cron.rest(clock.now()) == 2.5
+
+
+@pytest.mark.usefixtures("queue")
+def test_a_schedule_continues_after_a_wrong_clock_is_set_back(control, clock, declare, cron, term):
+    declare(parse={"sockets": tick(every=10)})
+    right = clock.now()
+    assert cron.fire(right + timedelta(days=30)) == 1
+    for leader, seconds in ((cron, 1), (Cron(control, FlowCache(control), term), 20)):
+        assert leader.fire(right + timedelta(seconds=seconds)) == 0
+        assert leader.fire(right + timedelta(seconds=seconds + 10)) == 1

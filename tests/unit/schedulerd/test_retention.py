@@ -1,3 +1,4 @@
+from dataclasses import replace
 from datetime import timedelta
 
 from flowctl.model.ids import CallId
@@ -5,7 +6,7 @@ from flowctl.model.reports import Sample
 from flowctl.model.states import CallStatus
 from flowctl.services import retention
 from schedulerd.policy import Policy
-from schedulerd.retention import retire
+from schedulerd.retention import CautiousClock, retire
 from tests.stores import finished
 
 
@@ -33,3 +34,16 @@ def test_a_cancellation_is_deleted_with_the_record_of_its_call(control, clock):
     clock.pass_(30 * 86400)
     retire(control, Policy())
     assert traffic.dropped(0)[1] == ["call/queued"]
+
+
+def test_a_jump_of_the_clock_deletes_nothing_for_a_day(control, clock):
+    cautious = replace(control, clock=CautiousClock(clock))
+    control.store.traffic.commit([finished("kept", finished_at=cautious.clock.now())])
+    clock.moment += timedelta(days=30)
+    retire(cautious, Policy())
+    clock.pass_(86_000)
+    retire(cautious, Policy())
+    assert list(control.store.traffic.finished(["kept"])) == ["kept"]
+    clock.pass_(400)
+    retire(cautious, Policy())
+    assert not control.store.traffic.finished(["kept"])

@@ -1,0 +1,28 @@
+"""`status` and the cockpit name agents that report, but cannot work."""
+
+from __future__ import annotations
+
+from flowctl.model.fleet import Resources
+from flowctl.model.states import AgentStatus, WorkerStatus
+from flowctl.services import doctor, obstacles, pulse
+from flowctl.services.control import Control
+from flowctl.services.overview import overview
+from tests import fleets, stores
+
+
+def test_workers_without_a_server_are_named_while_their_agent_runs() -> None:
+    workers = [fleets.worker(name, status=WorkerStatus.UNREACHABLE, reason="why") for name in "ab"]
+    found = obstacles.on_hosts([fleets.agent()], [*workers, fleets.worker("c")])
+    assert found == [("h1", "2 workers on agent h1 cannot work: why")]
+    assert not obstacles.on_hosts([fleets.agent(status=AgentStatus.LOST)], workers)
+
+
+def test_a_full_disk_is_a_problem_and_a_wrong_clock_a_note(control: Control) -> None:
+    control.store.scheduling.acquire("test", 1e6)
+    resources = Resources(disk_total=10**9, disk_free=0, clock_offset=-3600)
+    stores.beat(control.store, "h1", resources=resources)
+    found = overview(control)
+    assert found.problems == ("the disk of agent h1 is full",)
+    assert found.notes == ("the clock of agent h1 is 1h behind the database's",)
+    assert [finding.what for finding in pulse.take(control).findings] == list(found.problems)
+    assert found.notes[0] in [finding.said for finding in doctor.examine(control)]
