@@ -7,19 +7,24 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from typing import TypeVar
 
+from flowctl.clock import within
 from flowctl.model.fleet import Agent, Deployment, Worker
 from flowctl.model.placement import Fleet
 from flowctl.model.states import AgentStatus, Desired
+from flowctl.planning.cut_off import plan_around, stalled
 from flowctl.planning.free_capacity import is_gone
 from flowctl.planning.health import Health, health
 from flowctl.planning.liveness import LastBeat, judge, record_beats
-from flowctl.planning.placement import Unplaced
+from flowctl.planning.placement import Plan, Unplaced
+from flowctl.services import obstacles
 from flowctl.services.control import Control
 from schedulerd.policy import Policy
 
 log = logging.getLogger(__name__)
 
 Claim = TypeVar("Claim", Deployment, Worker)
+AVOIDED_FOR = 300.0
+"""Seconds for which no work is moved to an agent that was cut off: it would move back and forth."""
 
 
 class AgentMonitor:
@@ -51,6 +56,32 @@ class AgentMonitor:
                 log.warning("%s: %s", status, ", ".join(names))
                 self._fleet.mark_agents(names, status, term=self._term)
         return len(verdict.suspect) + len(verdict.lost)
+
+
+class CutOffAgents:
+    """Agents whose workers cannot work although this scheduler reaches the broker, in one term."""
+
+    def __init__(self, control: Control, policy: Policy) -> None:
+        self._control = control
+        # Workers need most of the other half to notice a silent broker.
+        self._patience = policy.lost_after / 2
+        self._since: dict[str, float] = {}
+        self._last: dict[str, float] = {}
+        """When each agent was last found to be cut off."""
+
+    def plan(self, fleet: Fleet) -> Plan:
+        """Return the plan for a fleet; it moves work away from these agents where others have room."""
+        names, now = stalled(fleet), self._control.clock.monotonic()
+        with within(0.0):
+            if names and obstacles.blocked(self._control)[0]:
+                names = set()  # no agent would do better
+        self._since = {name: self._since.get(name, now) for name in names}
+        cut_off = {name for name, since in self._since.items() if now - since >= self._patience}
+        if new := cut_off - self._last.keys():
+            log.warning("cannot work: %s", ", ".join(sorted(new)))
+        self._last = {name: at for name, at in self._last.items() if now - at < AVOIDED_FOR}
+        self._last |= dict.fromkeys(cut_off, now)
+        return plan_around(fleet, cut_off, names | self._last.keys())
 
 
 def finish_retired(control: Control, fleet: Fleet) -> int:

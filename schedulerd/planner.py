@@ -13,7 +13,7 @@ from flowctl.model.fleet import Agent
 from flowctl.model.placement import Fleet, PlacementStep
 from flowctl.model.states import AgentStatus
 from flowctl.planning.health import Health
-from flowctl.planning.placement import Plan, plan
+from flowctl.planning.placement import Plan
 from flowctl.services.control import Control
 from schedulerd import fleet_health
 from schedulerd.copies import CopyUpdater
@@ -45,6 +45,7 @@ class Planner:
         self._term = term
         self._observe = observe
         self._watch = fleet_health.AgentMonitor(control, policy, term)
+        self._cut_off = fleet_health.CutOffAgents(control, policy)
         self._copies = CopyUpdater(control)
 
     def look(self) -> PlannerRun:
@@ -58,7 +59,7 @@ class Planner:
             fleet = self._control.store.fleet.snapshot()
         if not self._observe:
             self._copies.run(fleet)
-        wanted = plan(fleet)
+        wanted = self._cut_off.plan(fleet)
         placed = self._place(wanted.steps)
         seen = fleet_health.write_health(self._control, fleet, wanted.unplaced)
         settled = all(

@@ -1,10 +1,17 @@
+from contextlib import closing
+from dataclasses import replace
+
 import pytest
 
-from flowctl.model.states import AgentStatus, DeploymentStatus, ProcessorStatus
+from flowctl.broker.connect import open_broker
+from flowctl.model.states import AgentStatus, DeploymentStatus, ProcessorStatus, WorkerStatus
 from flowctl.planning.placement import plan
+from flowctl.services.control import LazyBroker
 from schedulerd import fleet_health
 from schedulerd.planner import Planner
 from schedulerd.policy import Policy
+from tests import fleets
+from tests.servers.ports import free_port
 
 POLICY = Policy(suspect_after=10, lost_after=30)
 
@@ -100,3 +107,19 @@ def test_a_plan_of_an_earlier_moment_never_overfills(control, beat, declare, ter
     rejected = control.store.fleet.place(stale.steps, term=term)
     assert len(rejected) == len(stale.steps)
     assert sum(deployment.cpus for deployment in control.store.fleet.deployments()) == 4
+
+
+def test_work_leaves_an_agent_without_the_broker_unless_it_is_down_for_all(control, clock):
+    stuck = fleets.fleet(
+        [fleets.processor(cpus=1)],
+        [fleets.agent("h1"), fleets.agent("h2")],
+        [fleets.deployment("parse.deploy1")],
+        [fleets.worker("parse.deploy1", status=WorkerStatus.UNREACHABLE)],
+    )
+    down = LazyBroker(lambda: open_broker(f"amqp://127.0.0.1:{free_port()}", patience=0.01))
+    with closing(down):
+        for door, expected in ((control.door, ["h1", "h2"]), (down, [])):
+            cut_off = fleet_health.CutOffAgents(replace(control, door=door), POLICY)
+            assert not cut_off.plan(stuck).steps
+            clock.pass_(15)
+            assert [step.agent for step in cut_off.plan(stuck).steps] == expected

@@ -1,0 +1,54 @@
+"""Plans around agents that report to the database, but cannot work: no broker, or a full disk."""
+
+from __future__ import annotations
+
+from collections.abc import Set
+
+from msgspec.structs import replace
+
+from flowctl.model.fleet import Agent
+from flowctl.model.placement import Fleet
+from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
+from flowctl.planning.placement import Plan, plan
+
+
+def stalled(fleet: Fleet) -> set[str]:
+    """Return the running agents that cannot work.
+
+    Some of their workers lack a server and none works, or their disk is full and a deployment has failed.
+    """
+    having = {
+        status: {worker.agent for worker in fleet.workers if worker.status is status}
+        for status in (WorkerStatus.UNREACHABLE, WorkerStatus.RUNNING)
+    }
+    running = {agent.name for agent in fleet.agents if agent.status is AgentStatus.RUNNING}
+    full = {agent.name for agent in fleet.agents if agent.resources.is_disk_full}
+    failed = {item.agent for item in fleet.deployments if item.status is DeploymentStatus.ERROR}
+    without_server = having[WorkerStatus.UNREACHABLE] - having[WorkerStatus.RUNNING]
+    return running & (without_server | (full & failed))
+
+
+def plan_around(fleet: Fleet, cut_off: Set[str], avoided: Set[str]) -> Plan:
+    """Return the usual plan; if it has no steps, one that moves deployments away from `cut_off`.
+
+    They move to no agent in `avoided` or with a full disk. Processors that would not fit elsewhere stay where they are.
+    """
+    usual = plan(fleet)
+    if usual.steps or not cut_off:
+        return usual
+
+    def marked(agent: Agent) -> Agent:
+        if agent.name in cut_off:
+            return replace(agent, requested_status=Desired.STOPPED)
+        is_avoided = agent.name in avoided or agent.resources.is_disk_full
+        if is_avoided and agent.status is AgentStatus.RUNNING:
+            return replace(agent, status=AgentStatus.SUSPECT)
+        return agent
+
+    without = replace(fleet, agents=tuple(map(marked, fleet.agents)))
+    staying = {(lack.network, lack.processor) for lack in plan(without).unplaced}
+    deployments = tuple(
+        replace(item, pinned=True) if (item.network, item.processor) in staying else item
+        for item in fleet.deployments
+    )
+    return replace(usual, steps=plan(replace(without, deployments=deployments)).steps)
