@@ -11,6 +11,7 @@ import logging
 import threading
 from collections.abc import Callable
 from contextlib import closing, suppress
+from dataclasses import replace
 from functools import partial
 from queue import Empty, SimpleQueue
 
@@ -20,10 +21,11 @@ from flowctl.services.control import Control
 from flowctl.systemd import READY, STOPPING, WATCHDOG, notify, status
 from schedulerd import outbox
 from schedulerd.leader import Leadership
+from schedulerd.leader_sign import LeaderSign
 from schedulerd.leader_tasks import LeaderTasks
 from schedulerd.planner import PlannerRun
 from schedulerd.policy import Policy
-from schedulerd.retention import retire
+from schedulerd.retention import CautiousClock, retire
 from schedulerd.timer import RETRY_DELAY, Timer
 
 log = logging.getLogger(__name__)
@@ -68,6 +70,9 @@ class Daemon:
         self._troubles: dict[str, str] = {}
         self._timer = Timer((PROMPT, SLOW, OLD))
         self._timer.alarm(self._renew_lease, thread=LEASE)
+        self._sign = LeaderSign(control, self.leadership.term)
+        if control.settings.shared:
+            self._timer.alarm(self._sign.update, thread="sign")
         self._followers = (
             self._timer.alarm(self._fire_schedules, thread=SCHEDULES),
             self._timer.alarm(self._declare_queues, thread=QUEUES),
@@ -125,6 +130,7 @@ class Daemon:
             self._tasks.queue_requests.finish(LAST_ANSWERS)
         self.leadership.close()
         self._timer.stop()
+        self._sign.close()
 
     def cycle(self) -> str:
         """Run the planner if it is time, and return a status line."""
@@ -215,13 +221,17 @@ class Daemon:
 
     def _set_timer(self) -> None:
         policy, control, now = self._policy, self._control, self.leadership.now
+        cautious = replace(control, clock=CautiousClock(control.clock))
+        # Also while another scheduler leads: this one must know the time from before a jump.
+        cautious.clock.now()
+        self._timer.every(policy.retire_every, cautious.clock.now, thread=OLD)
         tasks: tuple[tuple[str, float, str, Callable[[LeaderTasks], int]], ...] = (
             (PROMPT, 2.0, "outbox", self._publish_unsent),
             (PROMPT, 5.0, "claims", lambda leader: leader.claims.reissue(now())),
             (SLOW, policy.autoscale_every, "autoscale", self._rescale),
             (SLOW, policy.sample_every, "stats", lambda leader: leader.sampler.run(now())),
             (SLOW, policy.alerts_every, "alerts", lambda leader: leader.alert_monitor.run(now())),
-            (OLD, policy.retire_every, "retention", lambda _: retire(control, policy)),
+            (OLD, policy.retire_every, "retention", lambda _: retire(cautious, policy)),
         )
         # Polling without adaptors would be a tenth of the cost of an idle scheduler
         if control.settings.adaptors:

@@ -25,6 +25,7 @@ from agentd.worker.consumer import MAX_GATHERED, Consumer
 from agentd.worker.executor_manager import ExecutorCallbacks, ExecutorManager
 from agentd.worker.executor_setup import make_executor, needs_new_executors, tasks_of
 from agentd.worker.executors import Executor
+from agentd.worker.handover import Handover
 from agentd.worker.identity import Identity
 from agentd.worker.idle_timer import IdleTimer
 from agentd.worker.joins import arrival, is_gathered
@@ -82,13 +83,13 @@ class Worker:
             receive=lambda batch: self.post(partial(self._receive, batch, self._clock.monotonic())),
             on_state=lambda up, why: self.post(lambda: self._set_broker_state(up, why)),
         )
+        self._handover = Handover(control, self._consumer, self._in_flight.values())
         self._prefetch = 0
         self._is_crowded = False
         """Whether calls with complete gathers wait while every executor is in a long call."""
         self._tasks: tuple[Task, ...] = ()
         self._deadline, self._was_told_to_stop = float("inf"), False
-        self._next_tick = 0.0
-        self._recall_at = inf
+        self._next_tick, self._recall_at = 0.0, inf
         self._watcher = AssignmentWatcher(
             control,
             identity,
@@ -346,7 +347,7 @@ class Worker:
     def _set_prefetch(self) -> None:
         mine = self._assignment
         closed = mine is None or mine.processor.closed or is_paused(mine)
-        idle = closed or self._is_stopping or bool(self._reporter.reason)
+        idle = self._handover.check() or closed or self._is_stopping or bool(self._reporter.reason)
         stuck, running = self._executors.is_stuck(), self._executors.running()
         # A claimed call is acknowledged, so the broker does not count it, though its executor is busy.
         held = max(0, self._executors.window() - sum(item.claimed for item in running))

@@ -11,6 +11,8 @@ from msgspec import structs
 
 from flowctl.model.flow import Plug, PlugKind, PlugSpec
 
+LEADER_QUEUE = "flowctl.leader"
+"""An empty queue whose only consumer is the leading scheduler."""
 DEAD = ".dead"
 """Suffix of a dead-letter queue."""
 TRASH = ".trash."

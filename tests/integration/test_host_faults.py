@@ -1,0 +1,131 @@
+"""One host has a wrong clock, a full disk or no database; `make faults` tries each with whole clusters."""
+
+from __future__ import annotations
+
+import errno
+import time
+from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from queue import SimpleQueue
+from urllib.parse import urlsplit
+
+import pytest
+
+from agentd.worker import handover, status_report
+from agentd.worker.active_call import ActiveCall
+from agentd.worker.consumer import Consumer
+from agentd.worker.status_file import read_status
+from flowctl.broker.base import QueueSpec
+from flowctl.errors import StateUnavailable
+from flowctl.model.ids import new_id
+from flowctl.model.naming import LEADER_QUEUE
+from flowctl.services import fleet, obstacles
+from flowctl.services.control import Control, open_control
+from flowctl.settings import load
+from schedulerd.leader_sign import LeaderSign
+from tests import flows
+from tests.cluster import until
+from tests.inbox import consuming, publish
+from tests.servers.proxy import Proxy
+
+
+@pytest.fixture
+def proxy(postgres_empty_url: str) -> Iterator[Proxy]:
+    with closing(Proxy(urlsplit(postgres_empty_url).port or 0)) as opened:
+        yield opened
+
+
+@pytest.fixture
+def control(
+    tmp_path: Path, postgres_empty_url: str, rabbit_url: str, proxy: Proxy
+) -> Iterator[Control]:
+    state = postgres_empty_url.replace(f":{urlsplit(postgres_empty_url).port}/", f":{proxy.port}/")
+    urls = {"FLOWCTL_STATE": state, "FLOWCTL_BROKER": rabbit_url}
+    with open_control(load({"FLOWCTL_HOME": str(tmp_path), **urls})) as opened:
+        opened.store.migrate()
+        yield opened
+
+
+@pytest.mark.postgres
+@pytest.mark.rabbit
+@pytest.mark.parametrize(("days", "word"), [(30, "ahead of"), (-30, "behind")])
+def test_a_host_uses_the_time_of_the_database(
+    control: Control, monkeypatch: pytest.MonkeyPatch, days: int, word: str
+) -> None:
+    control.store.scheduling.acquire("test", 3600)
+    real = time.time
+    monkeypatch.setattr(time, "time", lambda: real() + days * 86_400)
+    with open_control(control.settings) as later:  # it starts with the wrong clock
+        for one in (control, later):
+            assert fleet.leader(one) is not None
+            (said,) = until(
+                lambda one=one: (one.store.revision(), obstacles.wrong_clocks(one, []))[1],
+                "the clock is read",
+            )
+            assert said.endswith(f"{word} the database's")
+            assert abs(one.clock.now() - datetime.fromtimestamp(real(), UTC)) < timedelta(hours=1)
+
+
+@pytest.mark.postgres
+@pytest.mark.rabbit
+def test_a_worker_without_the_database_returns_messages_only_while_a_scheduler_leads(
+    control: Control, proxy: Proxy, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name, seconds in (("PAUSE_AFTER", 0.0), ("LEADER_FOR", 0.1), ("INTERVAL", 0.02)):
+        monkeypatch.setattr(handover, name, seconds)
+    monkeypatch.setattr("flowctl.state.database.PATIENCE", 0.05)
+    broker, queue, received = control.broker, f"test.{new_id()[:10]}", SimpleQueue()
+    broker.declare([QueueSpec(name=queue)])
+    consumer = Consumer(broker, "cut off", received.put, lambda *_: None)
+    consumer.window(1, 0)
+    consumer.consume({queue}, set())
+    publish(broker, queue, 1)
+    (delivery,) = received.get(timeout=180)
+    route = replace(flows.route(), queue=queue)
+    call = ActiveCall([delivery.tag], delivery.message, route, control.clock.now())
+    with closing(handover.Handover(control, consumer, [call])) as watch, closing(consumer):
+        assert not watch.check()
+        consumer.window(0, 0)
+        terms = [1]
+        sign = LeaderSign(control, lambda: terms[-1])
+        sign.update()
+        terms.append(None)
+        sign.update()
+        until(lambda: not broker.depth([LEADER_QUEUE])[LEADER_QUEUE].consumers, "no leader")
+        proxy.cut(refuse=True)
+        with pytest.raises(StateUnavailable):
+            control.store.revision()
+        ends = time.monotonic() + 5 * handover.LEADER_FOR
+        until(lambda: watch.check() and time.monotonic() > ends, "the outage lasts")
+        assert call.tags == [delivery.tag]
+        with consuming(broker, queue) as inbox, closing(sign):
+            terms.append(2)
+            sign.update()
+            until(lambda: watch.check() and call.tags != [delivery.tag], "it is returned")
+            (again,) = inbox.wait(1)
+        assert not call.merge(again), "its redelivery must not be acknowledged as a duplicate"
+        proxy.mend()
+        until(lambda: control.store.revision() >= 0, "the database answers")
+        assert not watch.check()
+    broker.delete(queue, if_empty=False)
+
+
+def test_a_worker_reports_its_status_on_a_full_disk(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def no_space(*_: object, **__: object) -> None:
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    path = str(tmp_path / "worker.status")
+    reporter = status_report.StatusReporter(path)
+    reporter.blame("a long reason, which makes the first status the longer one")
+    reporter.end(1.0)
+    monkeypatch.setattr(status_report, "write_atomically", no_space)
+    reporter.blame("")
+    reporter.end(2.0)
+    status = read_status(path)
+    assert status is not None
+    assert (status.at, status.reason) == (2.0, "")
