@@ -8,7 +8,7 @@ PROCESSES := 4
 # Where PYTHONDONTWRITEBYTECODE is set, each process would compile edited files again.
 COMPILE = @$(PY) -m compileall -q flowctl agentd schedulerd
 
-.PHONY: help demo test test-fast test-lowest test-servers check format bench figures chaos install screens servers versions clean
+.PHONY: help demo test test-fast test-lowest test-servers check format bench figures chaos faults install screens servers versions clean
 .DEFAULT_GOAL := help
 
 help:  ## List the targets
@@ -71,6 +71,10 @@ figures: $(VENV)/.installed-dev  ## Write the tables of docs/speed.md and README
 
 chaos: $(VENV)/.installed-dev servers  ## Run the crash tests (SECONDS=60 SEED=N)
 	$(PY) -m tests.chaos --seconds $(SECONDS_) $(if $(SEED),--seed $(SEED),) $(CHAOS)
+
+faults: $(VENV)/.installed-dev  ## Try partitions, full disks, clock jumps and failovers, as root (FAULTS="-k clock")
+	@sh .ci/servers faults
+	sh tests/faults/isolated $(PY) -m pytest -v -s tests/faults $(FAULTS)
 
 screens: $(VENV)/.installed-dev  ## Update the pictures of the cockpit and docs/screens.md
 	FLOWCTL_PICTURES=write $(PY) -m pytest -q tests/tui/test_tui_pictures.py

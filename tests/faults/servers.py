@@ -1,0 +1,57 @@
+"""Servers that the hosts of a scenario reach."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
+from pathlib import Path
+
+from tests.cluster import until
+from tests.faults.hosts import SERVERS
+from tests.servers.postgres import PostgresServer
+from tests.servers.rabbitmq import RabbitServer
+
+
+@contextmanager
+def postgres(
+    *, parent: Path | None = None, primary: PostgresServer | None = None
+) -> Iterator[PostgresServer]:
+    """Yield a running server, or a synchronous standby of `primary`."""
+    with closing(PostgresServer(careful=True, parent=parent, primary=primary)) as server:
+        server.options["listen_addresses"] = f"127.0.0.1,{SERVERS}"
+        with (server.folder / "data/pg_hba.conf").open("a") as rules:
+            rules.write("host all all 10.231.0.0/16 trust\n")
+        if primary is None:
+            server.start()
+        else:
+            primary.replicate_to(server)
+        yield server
+
+
+@contextmanager
+def rabbit(
+    *, parent: Path | None = None, seed: RabbitServer | None = None
+) -> Iterator[RabbitServer]:
+    """Yield a running node, which has joined the cluster of `seed`."""
+    with closing(RabbitServer(address="0.0.0.0", parent=parent, seed=seed)) as server:
+        server.start()
+        yield server
+
+
+def exhaust_log(server: PostgresServer) -> None:
+    """Have a server on a full disk begin new segments of its log, until it stops."""
+
+    def has_stopped() -> bool:
+        with suppress(AssertionError):
+            server.query("SELECT pg_logical_emit_message(true, 'x', 'x'), pg_switch_wal()")
+        return not server.is_running
+
+    until(has_stopped, "Postgres stops")
+
+
+def for_hosts(url: str, *others: PostgresServer | RabbitServer) -> str:
+    """Return the URL of a server as hosts reach it, with further servers after it."""
+    login, _, rest = url.partition("@127.0.0.1")
+    port, _, path = rest.partition("/")
+    more = "".join(f",{SERVERS}:{other.port}" for other in others)
+    return f"{login}@{SERVERS}{port}{more}/{path}"

@@ -1,0 +1,90 @@
+"""A small file system is filled under load, and freed again."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from tempfile import gettempdir
+
+from tests.faults import servers
+from tests.faults.hosts import filled, small_disk
+from tests.faults.scenario import open_site
+from tests.servers.postgres import PostgresServer
+from tests.servers.rabbitmq import RabbitServer
+
+Place = tuple[Path, str, str]
+
+
+def test_disk_of_the_database(tmp_path: Path, broker: RabbitServer) -> None:
+    with (
+        small_disk(Path(gettempdir(), "database-disk"), 200) as disk,
+        servers.postgres(parent=disk) as database,
+        open_site(tmp_path, *map(servers.for_hosts, (database.database(), broker.url))) as site,
+    ):
+        site.start(spare=False)
+        with filled(disk):
+            site.begin("the disk of Postgres is full")
+            site.reports("^! .*No space left on device")
+            site.lasts(30)
+            site.reports("^! .*No space left on device")
+        site.begin("freed")
+        site.nothing_is_lost()
+
+
+def test_disk_of_the_write_ahead_log(tmp_path: Path, broker: RabbitServer) -> None:
+    with (
+        small_disk(Path(gettempdir(), "database-disk"), 200) as disk,
+        servers.postgres(parent=disk) as database,
+        open_site(tmp_path, *map(servers.for_hosts, (database.database(), broker.url))) as site,
+    ):
+        site.start(spare=False)
+        with filled(disk):
+            site.begin("Postgres has no room for its write-ahead log")
+            servers.exhaust_log(database)
+            site.reports("Connection refused", code=7)
+            site.lasts(30)
+        database.recover()
+        site.begin("freed, and Postgres started")
+        site.nothing_is_lost()
+
+
+def test_disk_of_the_broker(tmp_path: Path, database: PostgresServer) -> None:
+    with (
+        small_disk(Path(gettempdir(), "broker-disk"), 400) as disk,
+        servers.rabbit(parent=disk) as broker,
+        open_site(tmp_path, *map(servers.for_hosts, (database.database(), broker.url))) as site,
+    ):
+        site.start(spare=False)
+        with filled(disk, leave=30):  # its limit is 50 MB
+            site.begin("the disk of RabbitMQ is nearly full")
+            site.reports("^! the broker accepts no messages: low on disk")
+            site.lasts(15)
+        site.begin("freed")
+        site.nothing_is_lost()
+
+
+def test_disk_of_the_embedded_files(tmp_path: Path) -> None:
+    with small_disk(tmp_path / "home", 64) as disk, open_site(tmp_path) as site:
+        site.start(spare=False)
+        with filled(disk):
+            site.begin("the disk of the SQLite files is full")
+            site.reports("^! .*disk.* is full")
+            site.lasts(45)
+            site.reports("^! .*disk.* is full")
+        site.begin("freed")
+        site.nothing_is_lost()
+
+
+def test_disk_of_an_agent(place: Place) -> None:
+    with small_disk(place[0] / "a1", 64) as disk, open_site(*place) as site:
+        site.start()
+        with filled(disk):
+            site.begin("the disk of a1 is full")
+            site.reports("^! the disk of agent a1 is full")
+            site.catches_up()
+            site.lasts(90)  # longer than an agent waits for the status file of a worker
+            site.catches_up()
+            site.begin("a worker on the full disk is killed")
+            site.kill_worker("a1")
+            site.catches_up()
+        site.begin("freed")
+        site.nothing_is_lost()

@@ -1,0 +1,98 @@
+"""One of several servers dies for good, or until it is started again."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import ExitStack
+from pathlib import Path
+
+import psutil
+import pytest
+
+from tests.cluster import until
+from tests.faults import servers
+from tests.faults.hosts import dropped
+from tests.faults.scenario import open_site
+from tests.servers.postgres import PostgresServer
+from tests.servers.rabbitmq import RabbitServer
+
+
+@pytest.fixture
+def nodes() -> Iterator[list[RabbitServer]]:
+    """A RabbitMQ cluster of three nodes."""
+    with ExitStack() as stack:
+        first = stack.enter_context(servers.rabbit())
+        others = [stack.enter_context(servers.rabbit(seed=first)) for _ in range(2)]
+        assert first.running_nodes() == 3
+        yield [first, *others]
+
+
+def clients(node: RabbitServer) -> int:
+    return sum(
+        found.laddr.port == node.port and found.status == psutil.CONN_ESTABLISHED
+        for found in psutil.Process(node.pid).net_connections()
+    )
+
+
+def busiest(nodes: list[RabbitServer]) -> RabbitServer:
+    node = max(nodes, key=clients)
+    assert clients(node)
+    return node
+
+
+def test_broker_node_is_killed(
+    tmp_path: Path, database: PostgresServer, nodes: list[RabbitServer]
+) -> None:
+    urls = servers.for_hosts(database.database()), servers.for_hosts(nodes[0].url, *nodes[1:])
+    with open_site(tmp_path, *urls) as site:
+        site.start(spare=False)
+        for choose in (
+            lambda: min(nodes, key=clients),
+            lambda: busiest(nodes),
+            lambda: busiest(nodes),
+        ):
+            node = choose()
+            site.begin(
+                f"killed: a node with {clients(node)} clients that leads {node.leaders()} queues"
+            )
+            node.kill()
+            site.catches_up()
+            site.reports("^no problems", code=0)
+            node.start()
+            until(lambda node=node: node.running_nodes() == 3, "the node has joined")
+        site.begin("all nodes run")
+        site.nothing_is_lost()
+
+
+def test_broker_node_is_silent(
+    tmp_path: Path, database: PostgresServer, nodes: list[RabbitServer]
+) -> None:
+    urls = servers.for_hosts(database.database()), servers.for_hosts(nodes[0].url, *nodes[1:])
+    with open_site(tmp_path, *urls) as site:
+        site.start(spare=False)
+        node = busiest(nodes)
+        site.begin(
+            f"silent: a node with {clients(node)} clients that leads {node.leaders()} queues"
+        )
+        node.pause()  # its connections stay open, as after a power cut
+        with dropped(ports=(node.port,)):
+            site.catches_up()
+            site.nothing_is_lost()
+
+
+@pytest.mark.parametrize("is_silent", [False, True], ids=["crashed", "silent"])
+def test_postgres_failover(tmp_path: Path, broker: RabbitServer, is_silent: bool) -> None:
+    with servers.postgres() as primary, servers.postgres(primary=primary) as standby:
+        urls = servers.for_hosts(primary.database(), standby), servers.for_hosts(broker.url)
+        with open_site(tmp_path, *urls) as site, ExitStack() as stack:
+            site.start()
+            if is_silent:
+                stack.enter_context(dropped(ports=(primary.port,)))
+            primary.crash()
+            site.begin("the primary is dead")
+            site.reports("session is read-only", code=7)
+            standby.promote()
+            site.begin("the standby is promoted")
+            site.catches_up()
+            assert site.flowctl("scale", "one=2", "--wait").returncode == 0
+            site.nothing_is_lost()
