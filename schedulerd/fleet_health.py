@@ -31,6 +31,7 @@ class AgentMonitor:
     """Heartbeats seen in one term; a new leader starts with a full grace period for all agents."""
 
     def __init__(self, control: Control, policy: Policy, term: int) -> None:
+        self._control = control
         self._fleet = control.store.fleet
         self._clock = control.clock
         self._policy = policy
@@ -48,6 +49,9 @@ class AgentMonitor:
             suspect_after=self._policy.suspect_after,
             lost_after=self._policy.lost_after,
         )
+        if (verdict.suspect or verdict.lost) and obstacles.database(self._control):
+            self._beats = {}  # agents cannot write their heartbeats either
+            return 0
         for status, names in (
             (AgentStatus.SUSPECT, verdict.suspect),
             (AgentStatus.LOST, verdict.lost),

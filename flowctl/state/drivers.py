@@ -126,6 +126,10 @@ class Driver(Protocol):
         """Let other writers continue after a transaction, unless the server does that."""
         return
 
+    def check_space(self, cursor: Any) -> None:
+        """Raise an error if the disk is full, unless any write would do that."""
+        return
+
     def lift_idle_limit(self, cursor: Any) -> None:
         """Let the present transaction wait for its user between two statements."""
         return

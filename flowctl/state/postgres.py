@@ -197,6 +197,12 @@ class PostgresDriver(Driver):
         cursor.execute(_BEGIN[mode])
         return str(cursor.fetchone()[0]) if mode is Mode.WRITE else ""
 
+    def check_space(self, cursor: Any) -> None:
+        """Have the server write a small temporary file: rows may still fit into existing pages."""
+        cursor.execute("SELECT current_setting('temp_file_limit') = '0'")
+        if not cursor.fetchone()[0]:
+            cursor.execute("SET LOCAL work_mem = 64; SELECT count(*) FROM generate_series(1, 5000)")
+
     def lift_idle_limit(self, cursor: Any) -> None:
         """Let the present transaction wait for its user between two statements."""
         cursor.execute("SET LOCAL idle_in_transaction_session_timeout = 0")

@@ -95,6 +95,7 @@ class Schema(Repository):
     @telemetry_writing
     def touch(self) -> None:
         """Write without effect: raises an error if the database is locked, read-only or full."""
+        self.database.driver.check_space(self.database.cursor())
         self.database.execute("UPDATE counter SET value = value WHERE name = 'revision'")
 
     @snapshot

@@ -40,7 +40,7 @@ def test_agent_from_broker(place: Place, broker: RabbitServer) -> None:
         site.start()
         with dropped(host=site.host("a1"), ports=(broker.port,)):
             site.begin("a1 does not reach the broker")
-            site.reports("^! .* on agent a1 cannot work: amqp://")
+            site.reports("^! .* on agent a1 cannot work: .*no data from the broker")
             site.catches_up()
         site.begin("repaired")
         site.nothing_is_lost()

@@ -25,11 +25,15 @@ from flowctl.model.naming import LEADER_QUEUE
 from flowctl.services import fleet, obstacles
 from flowctl.services.control import Control, open_control
 from flowctl.settings import load
+from schedulerd.fleet_health import AgentMonitor
 from schedulerd.leader_sign import LeaderSign
+from schedulerd.policy import Policy
 from tests import flows
 from tests.cluster import until
 from tests.inbox import consuming, publish
+from tests.servers.postgres import PostgresServer
 from tests.servers.proxy import Proxy
+from tests.stores import beat
 
 
 @pytest.fixture
@@ -129,3 +133,20 @@ def test_a_worker_reports_its_status_on_a_full_disk(
     status = read_status(path)
     assert status is not None
     assert (status.at, status.reason) == (2.0, "")
+
+
+@pytest.mark.postgres
+@pytest.mark.rabbit
+def test_a_database_without_space_is_reported_and_loses_no_agent(
+    control: Control, shared_postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("flowctl.state.database.PATIENCE", 0.05)
+    agent, lease = beat(control.store, "h1"), control.store.scheduling.acquire("test", 3600)
+    assert lease is not None
+    monitor = AgentMonitor(control, Policy(suspect_after=0.0, lost_after=0.0), lease.term)
+    name = urlsplit(control.settings.state).path[1:]
+    for kilobytes, marked in ((8, 0), (-1, 1)):  # the limit fails the same writes as a full disk
+        shared_postgres.query(f"ALTER DATABASE {name} SET temp_file_limit = {kilobytes}")
+        control.store.close()
+        assert (obstacles.database(control) is None) == bool(marked)
+        assert monitor.mark([agent]) == marked

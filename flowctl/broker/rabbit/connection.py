@@ -42,6 +42,8 @@ STABLE_AFTER = 30.0
 NEXT_NODE = 0.5
 """Seconds without a connection after which the next node is tried as well."""
 _TICK = 5.0
+_ABORTED = re.compile(r"AMQPConnectionError: \('(.*)',\)")
+"""How pika quotes the reason that `abort` was given."""
 _NO_VHOST = (402, 530)
 _NOT_FOUND = re.compile(r"vhost '?(.*?)'? not found")
 
@@ -266,6 +268,16 @@ def read_loss(error: BaseException) -> ConnectionLoss:
     if isinstance(error, AMQPHeartbeatTimeout | StreamLostError):
         return ConnectionLoss(f"the connection was lost: {_first_words(error)}")
     return ConnectionLoss(f"no connection: {_first_words(error)}")
+
+
+def channel_loss(error: BaseException) -> str:
+    """Return why a channel was closed, which may be the loss of its connection.
+
+    >>> channel_loss(StreamLostError("Stream connection lost: AMQPConnectionError: ('no data',)"))
+    'no data'
+    """
+    found = _ABORTED.search(str(error))
+    return found[1] if found else str(error)
 
 
 def is_missing(error: BaseException) -> bool:

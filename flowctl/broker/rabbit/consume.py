@@ -19,7 +19,7 @@ from flowctl.broker.base import Broken, Delivery
 from flowctl.broker.rabbit.arguments import refused_name
 from flowctl.broker.rabbit.channel_script import ScriptRunner
 from flowctl.broker.rabbit.codec import Delivered, encode_settled
-from flowctl.broker.rabbit.connection import RabbitConnection, refusal_of
+from flowctl.broker.rabbit.connection import RabbitConnection, channel_loss, refusal_of
 from flowctl.broker.rabbit.loop import Loop
 from flowctl.broker.rabbit.prefetch import QueueConsumers, SubscriptionConsumers, cancel, shares
 from flowctl.broker.rabbit.read import parse_delivery
@@ -149,7 +149,7 @@ class RabbitSubscription:
             return
         if refusal := refusal_of(error):
             self._refused.add(refused_name(refusal))
-        self._forget(refusal or f"the broker closed the channel: {error}")
+        self._forget(refusal or f"no channel to the broker: {channel_loss(error)}")
         self._loop.later(_REOPEN, self._reopen)
 
     def _reopen(self) -> None:
