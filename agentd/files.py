@@ -32,16 +32,6 @@ def write_atomically(path: Path, content: bytes, *, is_durable: bool = True) -> 
         sync_folder(path.parent)
 
 
-def overwrite(path: Path, content: bytes) -> None:
-    """Replace the JSON in a small file without needing free space; a reader may see a mixture.
-
-    Raises:
-        OSError: it is missing or cannot be written.
-    """
-    with path.open("r+b", buffering=0) as file:
-        file.write(content.ljust(os.fstat(file.fileno()).st_size))
-
-
 def sync_folder(folder: Path) -> None:
     """Sync a folder, so that a rename in it is durable."""
     number = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)

@@ -13,6 +13,7 @@ import secrets
 import shutil
 import signal
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import quote
@@ -311,6 +312,9 @@ class WorkerProcesses:
             write_atomically(self._heartbeat, _HEARTBEAT_TEXT, is_durable=False)
         except OSError as error:
             _log.warning("%s cannot be written: %s", self._heartbeat, error.strerror)
+            # Workers read only its time, and would exit as orphans.
+            with suppress(OSError):
+                os.utime(self._heartbeat)
             return False
         return True
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import errno
 import logging
 import os
 from dataclasses import dataclass
@@ -10,7 +9,7 @@ from pathlib import Path
 
 import msgspec
 
-from agentd.files import overwrite, write_atomically
+from agentd.files import write_atomically
 from agentd.inputs import WorkerReport
 from agentd.worker.pool import Pool
 from agentd.worker.status_file import notify_agent
@@ -148,7 +147,7 @@ class StatusReporter:
         is_news = self._said is None or _visible(said) != _visible(self._said)
         self._said, self._at = said, status.at
         try:
-            _write(Path(self._path), msgspec.json.encode(status))
+            write_atomically(Path(self._path), msgspec.json.encode(status), is_durable=False)
             if is_news:
                 notify_agent(self._path)
         except OSError as error:
@@ -170,16 +169,6 @@ class StatusReporter:
         if view.is_paused:
             return WorkerStatus.PAUSED
         return WorkerStatus.RUNNING if view.serving else WorkerStatus.STARTING
-
-
-def _write(path: Path, content: bytes) -> None:
-    try:
-        write_atomically(path, content, is_durable=False)
-    except OSError as error:
-        if error.errno not in (errno.ENOSPC, errno.EDQUOT):
-            raise
-        # Without a new status the agent kills this worker as hung, and cannot start another.
-        overwrite(path, content)
 
 
 def _visible(status: WorkerReport) -> tuple[object, ...]:

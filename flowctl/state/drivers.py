@@ -127,8 +127,8 @@ class Driver(Protocol):
         return
 
     def check_space(self, cursor: Any) -> None:
-        """Raise an error if the disk is full, unless any write would do that."""
-        return
+        """Raise an error if the disk is full."""
+        ...
 
     def lift_idle_limit(self, cursor: Any) -> None:
         """Let the present transaction wait for its user between two statements."""

@@ -6,6 +6,7 @@ The file is created by migrations only, so that a wrong path is noticed.
 from __future__ import annotations
 
 import os
+import shutil
 import sqlite3
 import sys
 from collections.abc import Callable, Iterator, Sequence
@@ -195,6 +196,11 @@ class SqliteDriver(Driver):
         if connection.has_news:
             connection.has_news = False
             wakeup.notify_all(self._bells)
+
+    def check_space(self, cursor: Any) -> None:
+        """Check the file system: a change without effect writes nothing."""
+        if not shutil.disk_usage(self.path.parent).free:
+            raise StateUnavailable(f"{self.place}: the disk is full", remedy="free some disk space")
 
     def pages(self, cursor: Any, query: str, size: int) -> Iterator[Sequence[Any]]:
         """Yield the rows of a query in parts."""

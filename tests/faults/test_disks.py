@@ -76,13 +76,16 @@ def test_disk_of_the_embedded_files(tmp_path: Path) -> None:
 
 def test_disk_of_an_agent(place: Place) -> None:
     with small_disk(place[0] / "a1", 64) as disk, open_site(*place) as site:
+        site.host("a1").env["FLOWCTL_ORPHAN_AFTER"] = "20"  # instead of ten minutes
         site.start()
+        workers = {worker.pid for worker in site.control.store.fleet.workers()}
         with filled(disk):
             site.begin("the disk of a1 is full")
             site.reports("^! the disk of agent a1 is full")
             site.catches_up()
-            site.lasts(90)  # longer than an agent waits for the status file of a worker
+            site.lasts(45)  # longer than agent and workers wait for each other's files
             site.catches_up()
+            assert workers <= {process.pid for process in site.host("a1").processes()}
             site.begin("a worker on the full disk is killed")
             site.kill_worker("a1")
             site.catches_up()

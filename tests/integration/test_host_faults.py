@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import os
 import time
 from collections.abc import Iterator
 from contextlib import closing
@@ -14,10 +15,10 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from agentd.worker import handover, status_report
+from agentd.worker import handover
 from agentd.worker.active_call import ActiveCall
 from agentd.worker.consumer import Consumer
-from agentd.worker.status_file import read_status
+from agentd.worker_processes import WorkerProcesses
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import StateUnavailable
 from flowctl.model.ids import new_id
@@ -117,22 +118,21 @@ def test_a_worker_without_the_database_returns_messages_only_while_a_scheduler_l
     broker.delete(queue, if_empty=False)
 
 
-def test_a_worker_reports_its_status_on_a_full_disk(
+def test_workers_see_their_agent_on_a_full_disk(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def no_space(*_: object, **__: object) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")
 
-    path = str(tmp_path / "worker.status")
-    reporter = status_report.StatusReporter(path)
-    reporter.blame("a long reason, which makes the first status the longer one")
-    reporter.end(1.0)
-    monkeypatch.setattr(status_report, "write_atomically", no_space)
-    reporter.blame("")
-    reporter.end(2.0)
-    status = read_status(path)
-    assert status is not None
-    assert (status.at, status.reason) == (2.0, "")
+    settings = load({"FLOWCTL_HOME": str(tmp_path)})
+    settings.paths.make()
+    processes = WorkerProcesses(settings, "h1", program=["true"], environ={})
+    assert processes.renew_heartbeat()
+    heartbeat = settings.paths.run / "agentd-h1.alive"
+    os.utime(heartbeat, (0, 0))
+    monkeypatch.setattr("agentd.worker_processes.write_atomically", no_space)
+    assert not processes.renew_heartbeat()
+    assert heartbeat.stat().st_mtime > 0
 
 
 @pytest.mark.postgres

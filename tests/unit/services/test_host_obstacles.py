@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import shutil
+
+import pytest
+
 from flowctl.model.fleet import Resources
 from flowctl.model.states import AgentStatus, WorkerStatus
 from flowctl.services import doctor, obstacles, pulse
@@ -26,3 +30,11 @@ def test_a_full_disk_is_a_problem_and_a_wrong_clock_a_note(control: Control) -> 
     assert found.notes == ("the clock of agent h1 is 1h behind the database's",)
     assert [finding.what for finding in pulse.take(control).findings] == list(found.problems)
     assert found.notes[0] in [finding.said for finding in doctor.examine(control)]
+
+
+def test_a_full_disk_of_sqlite_is_a_problem(
+    control: Control, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    usage = shutil.disk_usage("/")._replace(free=0)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _path: usage)
+    assert overview(control).problems[0].endswith("state.db: the disk is full")
