@@ -30,10 +30,12 @@ def postgres(
 
 @contextmanager
 def rabbit(
-    *, parent: Path | None = None, seed: RabbitServer | None = None
+    *, parent: Path | None = None, seed: RabbitServer | None = None, settings: str = ""
 ) -> Iterator[RabbitServer]:
     """Yield a running node, which has joined the cluster of `seed`."""
-    with closing(RabbitServer(address="0.0.0.0", parent=parent, seed=seed)) as server:
+    with closing(
+        RabbitServer(address="0.0.0.0", parent=parent, seed=seed, settings=settings)
+    ) as server:
         server.start()
         yield server
 

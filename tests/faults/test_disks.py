@@ -87,7 +87,11 @@ def test_disk_of_an_agent(place: Place) -> None:
             site.catches_up()
             assert workers <= {process.pid for process in site.host("a1").processes()}
             site.begin("a worker on the full disk is killed")
+            for number, file in enumerate([path for path in disk.rglob("*") if path.is_file()]):
+                if file.name != "ballast":  # removing the files of the worker must free nothing
+                    (disk / f"kept{number}").hardlink_to(file)
             site.kill_worker("a1")
             site.catches_up()
+            assert "a2" in site.agents_at_work()
         site.begin("freed")
         site.nothing_is_lost()

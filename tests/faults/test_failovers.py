@@ -19,10 +19,13 @@ from tests.servers.rabbitmq import RabbitServer
 
 @pytest.fixture
 def nodes() -> Iterator[list[RabbitServer]]:
-    """A RabbitMQ cluster of three nodes."""
+    """A RabbitMQ cluster of three nodes, configured as docs/faults.md recommends."""
+    settings = "cluster_partition_handling = pause_minority\nnet_ticktime = 20\n"
     with ExitStack() as stack:
-        first = stack.enter_context(servers.rabbit())
-        others = [stack.enter_context(servers.rabbit(seed=first)) for _ in range(2)]
+        first = stack.enter_context(servers.rabbit(settings=settings))
+        others = [
+            stack.enter_context(servers.rabbit(seed=first, settings=settings)) for _ in range(2)
+        ]
         assert first.running_nodes() == 3
         yield [first, *others]
 

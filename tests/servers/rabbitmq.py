@@ -45,6 +45,7 @@ class RabbitServer:
     """One node; the constructor makes its folder, `start` starts it, `close` leaves nothing.
 
     It listens on `address`. With `seed` it joins the cluster of that running node at its first start.
+    `settings` are further lines of its configuration.
     """
 
     def __init__(
@@ -53,8 +54,9 @@ class RabbitServer:
         address: str = "127.0.0.1",
         parent: Path | None = None,
         seed: RabbitServer | None = None,
+        settings: str = "",
     ) -> None:
-        self._address, self._seed = address, seed
+        self._address, self._seed, self._settings = address, seed, settings
         self.folder = Path(tempfile.mkdtemp(prefix="flowctl-rabbit-", dir=parent))
         self.port, self._dist, self._epmd = free_port(), free_port(), free_port()
         if seed is not None:
@@ -282,7 +284,7 @@ class RabbitServer:
             "raft.wal_max_size_bytes = 64000000\n"
             "disk_free_limit.absolute = 50MB\n"
             "vm_memory_high_watermark.absolute = 1GB\n"
-            "log.file.level = warning\n" + self._cluster_settings()
+            "log.file.level = warning\n" + self._cluster_settings() + self._settings
         )
         (self.folder / "enabled_plugins").write_text("[].\n")
         cookie = self.folder / ".erlang.cookie"
