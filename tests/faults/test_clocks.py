@@ -55,6 +55,16 @@ def records_have_the_real_time(site: Site) -> None:
     assert max(abs(datetime.now(UTC) - time) for time in times) < timedelta(hours=1)
 
 
+def records_are_off_by(site: Site, days: int) -> None:
+    def has_one() -> bool:
+        calls, _ = site.control.store.traffic.calls(CallFilter(limit=100_000))
+        expected = datetime.now(UTC) + timedelta(days=days)
+        times = [call.finished_at for call in calls if call.finished_at]
+        return any(abs(time - expected) < timedelta(hours=1) for time in times)
+
+    until(has_one, "calls are recorded with the wrong time", pause=0.5)
+
+
 def jump(site: Site, set_days: Callable[[float], None], seen: Callable[[int, str], None]) -> None:
     for days, word in JUMPS:
         set_days(days)
@@ -114,6 +124,7 @@ def test_clock_of_the_database(tmp_path: Path, broker: RabbitServer) -> None:
             def seen(days: int, _: str) -> None:
                 word = dict(JUMPS)[-days]
                 site.reports(f"^- the clock of agent a1 is .* {word}", code=0)
+                records_are_off_by(site, days)
                 site.lasts(12)  # until all processes have read it
 
             jump(site, partial(set_clock, clock), seen)
@@ -125,8 +136,9 @@ def test_clock_of_an_embedded_host(tmp_path: Path) -> None:
         for name in ("s1", "a1"):
             site.host(name).env |= fake_clock(clock)
         start(site, tmp_path)
-        jump(
-            site,
-            partial(set_clock, clock),
-            lambda *_: site.reports("^no problems", code=0, on=site.host("a1")),
-        )
+
+        def seen(days: int, _: str) -> None:
+            records_are_off_by(site, days)
+            site.reports("^no problems", code=0, on=site.host("a1"))
+
+        jump(site, partial(set_clock, clock), seen)
