@@ -4,18 +4,19 @@ from __future__ import annotations
 
 import random
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
+from datetime import datetime
 
 from agentd.worker.active_call import ActiveCall
-from agentd.worker.canvas_steps import settle
+from agentd.worker.canvas_steps import reject, settle
 from agentd.worker.outputs import Batch
-from agentd.worker.routing import CallEnd
+from agentd.worker.routing import CallEnd, skip
 from flowctl.model.calls import Call, Event
 from flowctl.model.commits import Claim, Finished
 from flowctl.model.ids import CallId
 from flowctl.model.joining import Arrival
-from flowctl.model.messages import Outgoing
+from flowctl.model.messages import Failure, Outgoing
 from flowctl.model.states import CallStatus
 
 MAX_BATCH = 256
@@ -40,6 +41,16 @@ def commit_of(item: ActiveCall, outcome: CallEnd) -> Commit:
         finished.given = item.given()
     finished.events = (*item.emitted.give(), *finished.events)
     return Commit(item, finished)
+
+
+def unrun_commits(
+    absent: Iterable[ActiveCall], refused: Iterable[tuple[ActiveCall, Failure]], at: datetime
+) -> list[Commit]:
+    """Return what to record and send for deliveries that are skipped or refused."""
+    return [
+        *(Commit(item, skip(item.route, item.message, at)) for item in absent),
+        *(Commit(item, reject(item.route, item.message, why, at)) for item, why in refused),
+    ]
 
 
 @dataclass(slots=True)

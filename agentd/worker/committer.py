@@ -17,8 +17,7 @@ from itertools import chain
 from typing import Any, TypeVar
 
 from agentd.worker.active_call import ActiveCall
-from agentd.worker.batches import MAX_BATCH, Commit, CommitterCallbacks, PendingWork
-from agentd.worker.canvas_steps import reject
+from agentd.worker.batches import MAX_BATCH, Commit, CommitterCallbacks, PendingWork, unrun_commits
 from agentd.worker.consumer import Consumer
 from agentd.worker.duplicates import Duplicates
 from agentd.worker.joins import complete
@@ -281,12 +280,11 @@ class Committer:
         fit, refused = [], []
         for item in items:
             if failure := crash_loop_failure(item, self._control.store.events.lost_starts):
-                now = self._control.clock.now()
-                refused.append(Commit(item, reject(item.route, item.message, failure, now)))
+                refused.append((item, failure))
             else:
                 fit.append(item)
         if refused:
-            self.commit(refused)
+            self.commit(unrun_commits((), refused, self._control.clock.now()))
         self._callbacks.run(fit)
 
     def _start(self, items: Sequence[ActiveCall]) -> None:

@@ -15,15 +15,16 @@ from typing import Any
 
 from agentd.worker.active_call import ActiveCall
 from agentd.worker.assignment_watcher import AssignmentWatcher, arguments_of
-from agentd.worker.batches import Commit, CommitterCallbacks, commit_of
+from agentd.worker.batches import CommitterCallbacks, commit_of, unrun_commits
 from agentd.worker.builtin_processors import BuiltinProcessors
 from agentd.worker.cancellations import Cancellations
-from agentd.worker.canvas_steps import bind, reject
+from agentd.worker.canvas_steps import bind
 from agentd.worker.committer import Committer
 from agentd.worker.consumer import MAX_GATHERED, Consumer
 from agentd.worker.executor_manager import ExecutorCallbacks, ExecutorManager
 from agentd.worker.executor_setup import make_executor, needs_new_executors, tasks_of
 from agentd.worker.executors import Executor
+from agentd.worker.handover import Handover
 from agentd.worker.identity import Identity
 from agentd.worker.idle_timer import IdleTimer
 from agentd.worker.inbox import Inbox
@@ -32,7 +33,7 @@ from agentd.worker.loaded_files import LoadedCode
 from agentd.worker.long_calls import LongCalls
 from agentd.worker.outcomes import cancelled
 from agentd.worker.rate import TokenBucket
-from agentd.worker.routing import CallEnd, skip
+from agentd.worker.routing import CallEnd
 from agentd.worker.status_report import StatusReporter, is_paused, snapshot
 from agentd.worker.triage import Key, Triage, TriagedBatch, key_of
 from agentd.worker.wakeup import Wakeup
@@ -84,13 +85,13 @@ class Worker:
             receive=lambda batch: run(partial(self._receive, batch, self._clock.monotonic())),
             on_state=lambda up, why: post(lambda: self._set_broker_state(up, why)),
         )
+        self._handover = Handover(control, self._consumer, self._in_flight.values())
         self._prefetch = 0
         self._is_crowded = False
         """Whether calls with complete gathers wait while every executor is in a long call."""
         self._tasks: tuple[Task, ...] = ()
         self._deadline, self._was_told_to_stop = float("inf"), False
-        self._next_tick = 0.0
-        self._recall_at = inf
+        self._next_tick, self._recall_at = 0.0, inf
         self._watcher = AssignmentWatcher(
             control,
             identity,
@@ -276,12 +277,9 @@ class Worker:
             self._committer.arrive(arrivals)
 
     def _refuse(self, found: TriagedBatch) -> None:
-        at = self._clock.now()
-        commits = [Commit(item, skip(item.route, item.message, at)) for item in found.absent]
-        for item, failure in found.refused:
+        for _ in found.refused:
             self._reporter.count(failed=True)
-            commits.append(Commit(item, reject(item.route, item.message, failure, at)))
-        if commits:
+        if commits := unrun_commits(found.absent, found.refused, self._clock.now()):
             self._committer.commit(commits)
 
     def _release(self, items: Sequence[ActiveCall]) -> None:
@@ -347,7 +345,7 @@ class Worker:
     def _set_prefetch(self) -> None:
         mine = self._assignment
         closed = mine is None or mine.processor.closed or is_paused(mine)
-        idle = closed or self._is_stopping or bool(self._reporter.reason)
+        idle = self._handover.check() or closed or self._is_stopping or bool(self._reporter.reason)
         stuck, running = self._executors.is_stuck(), self._executors.running()
         # A claimed call is acknowledged, so the broker does not count it, though its executor is busy.
         held = max(0, self._executors.window() - sum(item.claimed for item in running))

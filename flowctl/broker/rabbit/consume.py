@@ -20,7 +20,7 @@ from flowctl.broker.rabbit.arguments import refused_name
 from flowctl.broker.rabbit.channel_script import ScriptRunner
 from flowctl.broker.rabbit.closing import close_channel
 from flowctl.broker.rabbit.codec import Delivered, encode_settled
-from flowctl.broker.rabbit.connection import RabbitConnection, refusal_of
+from flowctl.broker.rabbit.connection import RabbitConnection, channel_loss, refusal_of
 from flowctl.broker.rabbit.held import TrackedDeliveries
 from flowctl.broker.rabbit.loop import Loop
 from flowctl.broker.rabbit.prefetch import QueueConsumers, SubscriptionConsumers, shares
@@ -153,7 +153,7 @@ class RabbitSubscription:
             return
         if refusal := refusal_of(error):
             self._refused.add(refused_name(refusal))
-        self._forget(refusal or f"the broker closed the channel: {error}")
+        self._forget(refusal or f"no channel to the broker: {channel_loss(error)}")
         self._loop.later(_REOPEN, lambda: self._reopen(channel.connection))
 
     def _reopen(self, connection: Any) -> None:
