@@ -3,47 +3,33 @@
 from __future__ import annotations
 
 import json
-from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from concurrent.futures import Future
 from contextlib import suppress
 from contextvars import ContextVar
 from datetime import timedelta
 
 from msgspec import Struct, structs
 
-from flowctl.clock import time_left
 from flowctl.errors import (
-    BrokerDenied,
-    BrokerUnavailable,
     CallFailed,
     InvalidInput,
     NotFound,
-    PublishFailed,
     Refused,
-    Unavailable,
 )
-from flowctl.model.access import DAEMONS, Right
+from flowctl.model.access import Right
 from flowctl.model.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, CallFilter
 from flowctl.model.calls import Answer, Call
 from flowctl.model.embedding import EntrySocket, owner
 from flowctl.model.flow import Socket, Track
 from flowctl.model.ids import CallId, RunId, alone, call_ids, is_id
-from flowctl.model.messages import Message, Outgoing
+from flowctl.model.messages import Message
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.services import json_text, queues
+from flowctl.services import json_text
 from flowctl.services.control import Control
+from flowctl.services.publishing import publish
 
-BATCH = 500
-"""Messages per batch."""
-AHEAD = 4
-"""Maximum number of unconfirmed batches."""
-PATIENCE = 60.0
-"""Seconds until a batch must be confirmed if the caller set no deadline."""
 TRACEPARENT: ContextVar[str] = ContextVar("flowctl_traceparent", default="")
 """The trace to which runs belong that are sent now: the W3C header of this name."""
-GRACE = 1.0
-"""Seconds more for the broker to report why it confirmed nothing in time."""
 
 JSON = "application/json"
 TEXT = "text/plain"
@@ -161,83 +147,6 @@ def messages(
 
 def _are_arguments(payloads: Sequence[Payload]) -> bool:
     return len(payloads) > 1 and all(part.argument for part in payloads)
-
-
-def publish(
-    control: Control, socket: Socket, made: Sequence[Message], *, delay: float = 0.0
-) -> None:
-    """Send messages, and return when they are durable.
-
-    Raises:
-        PublishFailed: the queue refused some; `accepted` names those that it took.
-    """
-    control.may_write(Right.SEND, socket.network)
-    outgoing = [Outgoing(queue=socket.queue, message=message, delay=delay) for message in made]
-    try:
-        reasons, left = _sent(control, outgoing)
-    except BrokerDenied:
-        _refuse_without_right(control, socket.network)
-        if not delay:
-            raise
-        # The accounts of people cannot publish with a delay: the scheduler does it for them.
-        control.store.traffic.post(outgoing)
-        return
-    missing = [sent for sent in outgoing if reasons.get(sent.message.id) == "unroutable"]
-    if missing:
-        # Nobody has used the queue yet. It is made only now, as it nearly always is there.
-        queues.declare(control, queues.socket_specs(socket))
-        others = {i: why for i, why in reasons.items() if why != "unroutable"}
-        reasons, untried = _sent(control, missing if others else [*missing, *left])
-        reasons, left = reasons | others, [*untried, *(left if others else ())]
-    if reasons:
-        untold = reasons.keys() | {sent.message.id for sent in left}
-        accepted = tuple(message.id for message in made if message.id not in untold)
-        raise PublishFailed(reasons, accepted=accepted)
-
-
-def _refuse_without_right(control: Control, network: str) -> None:
-    """Raise `BrokerDenied` in terms of rights if the account may not send to a network."""
-    own = None
-    with suppress(Unavailable):
-        own = control.store.accounts.current()
-    if own is not None and own.role not in DAEMONS and not own.may(Right.SEND, network):
-        raise BrokerDenied(
-            f'{own.name} lacks the right "send"',
-            remedy=f"an administrator can grant it: flowctl user update {own.name} --grant send",
-        )
-
-
-def _sent(
-    control: Control, outgoing: Sequence[Outgoing]
-) -> tuple[dict[str, str], Sequence[Outgoing]]:
-    """Publish in batches until one is refused; return the reasons, and the messages not sent."""
-    under_way: deque[Future[None]] = deque()
-    reasons: dict[str, str] = {}
-    begin = 0
-    while under_way or (begin < len(outgoing) and not reasons):
-        if begin < len(outgoing) and len(under_way) < AHEAD and not reasons:
-            under_way.append(control.broker.publish_soon(outgoing[begin : begin + BATCH]))
-            begin += BATCH
-        else:
-            reasons |= _refused(under_way.popleft())
-    return reasons, outgoing[begin:]
-
-
-def _refused(batch: Future[None]) -> dict[str, str]:
-    """Wait until a batch is confirmed; return the reasons for refused messages.
-
-    Raises:
-        BrokerUnavailable: that did not happen in time.
-    """
-    patience = time_left(PATIENCE) + GRACE
-    try:
-        batch.result(patience)
-    except PublishFailed as error:
-        return error.reasons
-    except TimeoutError as error:
-        batch.cancel()
-        raise BrokerUnavailable(f"the broker did not confirm within {patience:g} s") from error
-    return {}
 
 
 def progress(control: Control, ids: Sequence[CallId]) -> tuple[Call | None, str]:

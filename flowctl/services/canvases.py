@@ -36,7 +36,7 @@ from flowctl.model.messages import Outgoing
 from flowctl.model.states import CallStatus
 from flowctl.recipe import expression
 from flowctl.recipe.canvases import renamed
-from flowctl.services import calls, object_names, queues, sockets
+from flowctl.services import object_names, publishing, queues, sockets
 from flowctl.services.calls import Payload
 from flowctl.services.control import Control
 
@@ -152,8 +152,8 @@ def _begun(
 
 def _publish(control: Control, outgoing: Sequence[Outgoing], known: Sequence[Socket]) -> None:
     """Publish recorded messages; those that fail now are sent from the outbox later."""
-    for start in range(0, len(outgoing), calls.BATCH):
-        some = outgoing[start : start + calls.BATCH]
+    for start in range(0, len(outgoing), publishing.BATCH):
+        some = outgoing[start : start + publishing.BATCH]
         refused = _refused(control, some)
         if "unroutable" in refused.values():
             # Nobody has used the queue yet. It is made only now, as it nearly always is there.
@@ -168,7 +168,7 @@ def _publish(control: Control, outgoing: Sequence[Outgoing], known: Sequence[Soc
 
 def _refused(control: Control, outgoing: Sequence[Outgoing]) -> dict[str, str]:
     try:
-        control.broker.publish(outgoing, timeout=time_left(calls.PATIENCE))
+        control.broker.publish(outgoing, timeout=time_left(publishing.PATIENCE))
     except PublishFailed as error:
         return error.reasons
     except BrokerUnavailable as error:

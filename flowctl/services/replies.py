@@ -27,7 +27,7 @@ from flowctl.model.ids import CallId
 from flowctl.model.messages import Failure, Message
 from flowctl.model.states import CallStatus
 from flowctl.model.timing import CallTimes
-from flowctl.services import calls, canvases, health, waiting
+from flowctl.services import calls, canvases, health, publishing, waiting
 from flowctl.services.calls import Payload
 from flowctl.services.control import Control
 
@@ -263,7 +263,7 @@ class Requester(ProcessBound):
         if times is not None:
             messages = [replace(message, extra={TIMES: "yes"}) for message in messages]
             times.sent = self._control.clock.monotonic()
-        calls.publish(self._control, socket, messages)
+        publishing.publish(self._control, socket, messages)
         if times is not None:
             times.confirmed = self._control.clock.monotonic()
         return pending
@@ -283,7 +283,7 @@ class Requester(ProcessBound):
             PendingCall([message.id], expects_reply=True, socket=socket) for message in messages
         ]
         self._remember(pending_calls)
-        calls.publish(self._control, socket, messages)
+        publishing.publish(self._control, socket, messages)
         return pending_calls
 
     def send_canvases(

@@ -11,7 +11,17 @@ import pytest
 from flowctl.clock import within
 from flowctl.errors import BrokerUnavailable
 from flowctl.model.flow import Socket
-from flowctl.services import alerts, calls, canvases, doctor, overview, pulse, queues, sockets
+from flowctl.services import (
+    alerts,
+    calls,
+    canvases,
+    doctor,
+    overview,
+    publishing,
+    pulse,
+    queues,
+    sockets,
+)
 from flowctl.services.control import Control, open_control
 from flowctl.settings import load
 from schedulerd.alerts import AlertMonitor
@@ -53,7 +63,7 @@ def alarm(home: Control, rabbit_server: RabbitServer) -> Iterator[None]:
 def patient(monkeypatch: pytest.MonkeyPatch) -> None:
     """Only a deadline of the caller ends a wait for the broker."""
     monkeypatch.setattr("flowctl.broker.rabbit.broker.PUBLISH", FOR_EVER)
-    monkeypatch.setattr(calls, "PATIENCE", FOR_EVER)
+    monkeypatch.setattr(publishing, "PATIENCE", FOR_EVER)
 
 
 def save(control: Control) -> Socket:
