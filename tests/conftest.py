@@ -6,6 +6,7 @@ import gc
 import signal
 import sys
 from collections.abc import Iterator
+from contextlib import closing
 
 import pytest
 
@@ -107,9 +108,13 @@ def postgres_url(shared_postgres: postgres.PostgresServer) -> str:
 
 
 @pytest.fixture(scope="module")
-def postgres_module_url(shared_postgres: postgres.PostgresServer) -> str:
+def postgres_module_url(shared_postgres: postgres.PostgresServer) -> Iterator[str]:
     """The URL of a Postgres database for the cluster of one module: agents of others would count in it."""
-    return shared_postgres.database()
+    url = shared_postgres.database()
+    yield url
+    # The login roles of its accounts belong to the whole server, and other modules use the same names.
+    with closing(open_store(url)) as store:
+        store.drop()
 
 
 @pytest.fixture

@@ -22,7 +22,7 @@ from agentd.daemon_actions import (
 from agentd.event_sources import QueueItem
 from agentd.inputs import AssignmentsRead, DatabaseUnavailable, Key
 from agentd.state_sync import POLL, StateSync, describe_agent
-from flowctl.errors import FlowError, NotFound, StateUnavailable
+from flowctl.errors import FlowError, NotFound, SchemaMismatch, StateUnavailable
 from flowctl.model.reports import WorkerBeat
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
 from tests.fleets import agent
@@ -78,9 +78,10 @@ class Store:
     def listen(self, act: Callable[[], None]) -> Any:
         return SimpleNamespace(hears=True, close=lambda: None)
 
-    def schema(self) -> tuple[int, int]:
+    def check_compatible(self) -> None:
         self._answer("schema")
-        return self.has_schema, 5
+        if self.has_schema < 5:
+            raise SchemaMismatch(self.has_schema, 5)
 
     def revision(self) -> int:
         self._answer("revision")
@@ -125,7 +126,7 @@ class Store:
 class Bench:
     def __init__(self, tmp_path: Path) -> None:
         self.store, self.clock, self.told = Store(), Clock(), SimpleQueue[QueueItem]()
-        self.control: Any = SimpleNamespace(store=self.store)
+        self.control: Any = SimpleNamespace(store=self.store, clock=self.clock)
         self.heeded: list[Sequence[Any]] = []
         self.state_sync = StateSync(
             self._open,
@@ -280,11 +281,6 @@ def test_an_older_schema_is_reported_and_waited_for(bench: Bench) -> None:
     ]
     bench.store.has_schema = 5
     assert len(bench.turn()) == 1
-
-
-def test_an_agent_of_an_earlier_version_uses_a_newer_schema(bench: Bench) -> None:
-    bench.store.has_schema = 6
-    assert bench.turn() == [AssignmentsRead((assigned(),), Desired.RUNNING)]
 
 
 def test_a_letter_about_something_gone_is_dropped(bench: Bench) -> None:
