@@ -39,7 +39,7 @@ from tests.servers.rabbitmq import RabbitServer
 from tests.servers.redis import RedisServer
 
 Acts = Mapping[str, Callable[[], Found]]
-TRIPS = 500
+TRIPS = 300
 NAPS = 240
 """Calls for fairness: about a minute of work for four, so that the last long one does not decide."""
 WIDE, DEEP = 1000, 100
@@ -263,5 +263,6 @@ def canvases(course: Course) -> None:
 
 
 PARTS: tuple[Callable[[Course], None], ...] = (
-    hops, trips, lighter, burning, fairness, growing, canvases,
+    hops, trips, lighter, burning, trips, fairness, growing, trips, canvases,
 )  # fmt: skip
+"""Round trips depend most on the moment, so the median of three turns counts."""
