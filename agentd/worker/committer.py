@@ -240,8 +240,10 @@ class Committer:
             message for commit in won for message in winners.get(commit.finished.call.id, ())
         ]
         # Only a recorded call does not run again if its message is redelivered.
-        is_hurry = all(commit.item.is_awaited and commit.finished.record for commit in won)
-        self._outputs.publish(Batch([commit.item for commit in won], outgoing, acks_later=is_hurry))
+        acks_later = all(commit.item.is_awaited and commit.finished.record for commit in won)
+        self._outputs.publish(
+            Batch([commit.item for commit in won], outgoing, acks_later=acks_later)
+        )
         if lost:
             # Another worker recorded these first, or runs a later attempt: it sends the outputs.
             self._reply(replies_from_record(lost))
