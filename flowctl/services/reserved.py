@@ -13,7 +13,8 @@ from flowctl.services.control import Control
 def unreserved(control: Control, agents: Iterable[Agent]) -> dict[str, Offer]:
     """Return the memory and GPUs of these agents that no deployment has reserved."""
     fleet = control.store.fleet
-    capacity = FreeCapacity(agents, fleet.deployments(), fleet.reservations())
+    needs = fleet.reservations()
+    capacity = FreeCapacity(agents, fleet.deployments() if needs else (), needs)
     return {
         name: Offer(memory=max(0, left.memory), gpus=max(0, left.gpus))
         for name, left in capacity.left.items()
