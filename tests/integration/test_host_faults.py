@@ -84,7 +84,7 @@ def test_a_worker_without_the_database_returns_messages_only_while_a_scheduler_l
     monkeypatch.setattr("flowctl.state.database.PATIENCE", 0.05)
     broker, queue, received = control.broker, f"test.{new_id()[:10]}", SimpleQueue()
     broker.declare([QueueSpec(name=queue)])
-    consumer = Consumer(broker, "cut off", received.put, lambda *_: None)
+    consumer = Consumer(broker, "cut off", control.clock, received.put, lambda *_: None)
     consumer.window(1, 0)
     consumer.consume({queue}, set())
     publish(broker, queue, 1)
