@@ -73,7 +73,7 @@ SUBCOMMANDS = {
     "agent": frozenset({"drain", "resume", "stop", "rm"}),
     "alerts": frozenset({"ls", "rules", "set"}),
     "errors": frozenset({"ls", "show", "retry", "rm"}),
-    "host": frozenset({"install", "upgrade", "status", "remove"}),
+    "host": frozenset({"install", "upgrade", "status", "remove", "passwd"}),
     "queue": frozenset({"ls", "peek", "purge", "rm", "trash", "retry", "move"}),
     "schedule": frozenset({"ls", "set", "rm", "pause", "resume", "fire"}),
     "task": frozenset({"ls", "functions", "code", "edit"}),
