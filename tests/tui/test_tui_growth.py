@@ -1,7 +1,11 @@
 """A cockpit that is left open holds no more after hours than after minutes."""
 
+import gc
 from collections import Counter
+from collections.abc import Iterator
 from itertools import pairwise
+
+import pytest
 
 from flowctl.tui import view_history
 from flowctl.tui.view_history import History, ViewPlace
@@ -16,6 +20,16 @@ CLERKS = 6
 """More than are ever at work at once."""
 
 
+@pytest.fixture
+def unfrozen() -> Iterator[None]:
+    """Show `kept` the caches of imported modules: tests/conftest.py hides them from the collector."""
+    gc.unfreeze()
+    yield
+    gc.collect()
+    gc.freeze()
+
+
+@pytest.mark.usefixtures("unfrozen")
 def test_what_is_held_does_not_grow_with_time(home: Home) -> None:
     afternoon, counted = Afternoon(home), list[Counter[str]]()
 
