@@ -8,6 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from datetime import UTC, datetime, timedelta
+from functools import partial
+from itertools import compress
+from operator import attrgetter
 from typing import Any, TypeVar
 
 import msgspec
@@ -29,34 +32,30 @@ MAX_NUMBER = 2**31 - 1
 """Attempts and hops are 32-bit numbers on the wire."""
 
 PREFIX = "x-fc-"
-_PLACES = [
-    (name, PREFIX + name)
+_ATTEMPT, _HOPS, _GATHERED, _SENT = (PREFIX + n for n in ("attempt", "hops", "gathers", "sent-us"))
+_OPTIONAL = {
+    name: PREFIX + name
     for name in (
-        "parent",
-        "plug",
-        "argument",
-        "together",
-        "canvas",
-        "reason",
-        "origin",
-        "replays",
+        "parent", "plug", "argument", "together", "canvas", "reason", "origin", "replays", "hops",
+        "again", "keyed",
     )
-]
-_STORED = [
-    (PREFIX + name, most)
-    for name, most in (
-        ("parent", MAX_SHORT),
-        ("replays", MAX_SHORT),
-        ("plug", MAX_NAME),
-        ("argument", MAX_NAME),
-        ("canvas", MAX_NAME),
-    )
-]
+} | {"traceparent": "traceparent"}  # fmt: skip
+"""The headers for those fields of a message that are written unchanged, unless they are empty."""
+_optional_values = attrgetter(*_OPTIONAL)
+_STORED = {
+    PREFIX + "parent": MAX_SHORT,
+    PREFIX + "replays": MAX_SHORT,
+    PREFIX + "plug": MAX_NAME,
+    PREFIX + "argument": MAX_NAME,
+    PREFIX + "canvas": MAX_NAME,
+}
 """Headers stored in indexed columns of the state database, with their maximum bytes."""
 _BROKERS_OWN = ("x-death", "x-first-death-", "x-last-death-", "x-delivery-", "x-acquired-")
 _COPIES = ("CC", "BCC")
 """Headers that make RabbitMQ copy a message into further queues."""
-_SHORT = ("message_id", "correlation_id", "reply_to", "content_type")
+_NOT_FOREIGN = (PREFIX, *_BROKERS_OWN)
+_SHORT = ("message_id", "correlation_id", "content_type", "reply_to")
+_NO_TEXTS = ("",) * len(_SHORT)
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MICROSECOND = timedelta(microseconds=1)
 _GATHERS = decoding.json_decoder(tuple[Gather, ...])
@@ -70,17 +69,27 @@ def to_properties(message: Message) -> dict[str, Any]:
         TooLarge: the body or the headers are over their limit.
     """
     check_body(message.body)
+    headers = _headers(message)
     properties: dict[str, Any] = {
         "message_id": message.id,
         "correlation_id": message.run_id,
         "content_type": message.content_type,
-        "headers": _headers(message),
+        "headers": headers,
     }
     if message.reply_to:
         properties["reply_to"] = message.reply_to
     if message.sent_at:
-        properties["timestamp"] = _microseconds(message.sent_at) // 1_000_000
-    _check_written(properties)
+        # The AMQP timestamp holds whole seconds only.
+        headers[_SENT] = exact = (message.sent_at - _EPOCH) // _MICROSECOND
+        properties["timestamp"] = exact // 1_000_000
+    if not _is_plain(f"{message.id}{message.run_id}{message.content_type}{message.reply_to}"):
+        for name in _SHORT:
+            _check_name(name, properties.get(name, ""))
+    for name, number in (("attempt", message.attempt), ("hops", message.hops)):
+        if not 0 <= number <= MAX_NUMBER:
+            raise Malformed(f"{name} {number} cannot be sent")
+    if not _is_plain("".join([*headers, *map(str, headers.values())])):
+        _check_headers(headers)
     return properties
 
 
@@ -90,24 +99,27 @@ def from_properties(properties: Mapping[str, Any], body: bytes) -> Message:
     Raises:
         Malformed: a property or a header of flowctl has an invalid type or value.
     """
-    headers = _read_headers(properties)
-    _check_stored(headers)
-    call_id = _name(properties, "message_id") or new_id()
+    headers = properties.get("headers") or {}
+    if not isinstance(headers, dict):
+        raise Malformed("the headers are not a table")
+    fields: dict[str, Any] = {}
+    extra = {}
+    for header, value in headers.items():
+        if known := _READERS.get(header):
+            fields[known[0]] = known[1](header, value)
+        elif isinstance(value, str) and _is_foreign(header):
+            extra[header] = value
+    call_id, run_id, content_type, reply_to = _read_short_strings(properties)
+    call_id = call_id or new_id()
     return Message(
         id=CallId(call_id),
-        run_id=RunId(_name(properties, "correlation_id") or call_id),
+        run_id=RunId(run_id or call_id),
         body=body,
-        content_type=_name(properties, "content_type") or "application/json",
-        reply_to=_text(properties, "reply_to"),
-        sent_at=_read_time(properties, headers),
-        attempt=_number(headers, "attempt", least=1),
-        hops=_number(headers, "hops", least=0),
-        gathers=_read_gathers(headers),
-        again=_read_flag(headers, "again"),
-        keyed=_read_flag(headers, "keyed"),
-        traceparent=_text(headers, "traceparent"),
-        extra=_foreign(headers),
-        **{name: _text(headers, header) for name, header in _PLACES},
+        content_type=content_type or "application/json",
+        reply_to=reply_to,
+        sent_at=_read_time(properties.get("timestamp"), headers.get(_SENT)),
+        extra=extra,
+        **fields,
     )
 
 
@@ -164,40 +176,27 @@ def check_body(body: bytes) -> None:
 
 
 def _headers(message: Message) -> dict[str, Any]:
-    headers: dict[str, Any] = {k: v for k, v in message.extra.items() if _is_foreign(k)}
-    headers |= {header: text for name, header in _PLACES if (text := getattr(message, name))}
+    values = _optional_values(message)
+    headers: dict[str, Any] = dict(compress(zip(_OPTIONAL.values(), values, strict=True), values))
+    if message.extra:
+        headers |= {name: text for name, text in message.extra.items() if _is_foreign(name)}
     if message.attempt != 1:
-        headers[PREFIX + "attempt"] = message.attempt
-    if message.hops:
-        headers[PREFIX + "hops"] = message.hops
+        headers[_ATTEMPT] = message.attempt
     if message.gathers:
-        headers[PREFIX + "gathers"] = msgspec.json.encode(message.gathers).decode()
-    for name in ("again", "keyed"):
-        if getattr(message, name):
-            headers[PREFIX + name] = True
-    if message.traceparent:
-        headers["traceparent"] = message.traceparent
-    if message.sent_at:
-        # The AMQP timestamp holds whole seconds only.
-        headers[PREFIX + "sent-us"] = _microseconds(message.sent_at)
+        headers[_GATHERED] = msgspec.json.encode(message.gathers).decode()
     return headers
 
 
-def _check_written(properties: Mapping[str, Any]) -> None:
-    headers: dict[str, Any] = properties["headers"]
-    for name in _SHORT:
-        _check_name(name, properties.get(name, ""))
-    if headers:
-        _check_headers(headers)
+def _is_plain(text: str) -> bool:
+    """Return whether a text, and so each part of it, passes all checks of names."""
+    return len(text) <= MAX_SHORT and text.isascii() and "\0" not in text
 
 
 def _check_headers(headers: Mapping[str, Any]) -> None:
-    for name in headers:
+    for name, value in headers.items():
         check_short("header name", name)
-    _check_stored(headers)
-    for name in ("attempt", "hops"):
-        if not 0 <= headers.get(PREFIX + name, 0) <= MAX_NUMBER:
-            raise Malformed(f"{name} {headers[PREFIX + name]} cannot be sent")
+        if name in _STORED:
+            _check_name(name, value, _STORED[name])
     size = sum(len(_encoded("a header", f"{k}{v}")) for k, v in headers.items())
     if size > MAX_HEADERS:
         raise TooLarge(f"headers of {size:,} bytes are over the limit of {MAX_HEADERS:,}")
@@ -221,34 +220,40 @@ def _encoded(what: str, text: str) -> bytes:
         raise Malformed(f"{what} is not text: {error.reason}") from error
 
 
-def _read_headers(properties: Mapping[str, Any]) -> Mapping[str, Any]:
-    headers = properties.get("headers") or {}
-    if not isinstance(headers, Mapping):
-        raise Malformed("the headers are not a table")
-    return headers
+def _read_short_strings(properties: Mapping[str, Any]) -> list[str]:
+    """Return the properties of `_SHORT`."""
+    values = list(map(properties.get, _SHORT, _NO_TEXTS))
+    try:
+        if _is_plain("".join(values)):
+            return values
+    except TypeError:  # not all are texts
+        pass
+    texts = list(map(_read_text, _SHORT, values))
+    for name, text in zip(_SHORT, texts, strict=True):
+        if name != "reply_to":  # it is not stored
+            _check_name(name, text)
+    return texts
 
 
-def _text(table: Mapping[str, Any], name: str) -> str:
-    value = table.get(name, "")
+def _read_text(name: str, value: object) -> str:
     if type(value) is str:
         return value
     if value is None:
         return ""
     if not isinstance(value, bytes):
         raise Malformed(f"{name} is {type(value).__name__}, not text")
-    return _decoded(name, value)
+    try:
+        return value.decode()
+    except UnicodeDecodeError as error:
+        raise Malformed(f"{name} is not UTF-8") from error
 
 
-def _name(table: Mapping[str, Any], name: str) -> str:
-    text = _text(table, name)
-    _check_name(name, text)
+def _read_stored(name: str, value: object) -> str:
+    if type(value) is str and _is_plain(value):
+        return value
+    text = _read_text(name, value)
+    _check_name(name, text, _STORED[name])
     return text
-
-
-def _check_stored(headers: Mapping[str, Any]) -> None:
-    for header, most in _STORED:
-        if header in headers:
-            _check_name(header, _text(headers, header), most)
 
 
 def _check_name(name: str, text: str, most: int = MAX_SHORT) -> None:
@@ -257,51 +262,40 @@ def _check_name(name: str, text: str, most: int = MAX_SHORT) -> None:
         raise Malformed(f"{name} contains a NUL character")
 
 
-def _decoded(name: str, value: bytes) -> str:
-    try:
-        return value.decode()
-    except UnicodeDecodeError as error:
-        raise Malformed(f"{name} is not UTF-8") from error
-
-
-def _number(headers: Mapping[str, Any], name: str, *, least: int) -> int:
-    value = headers.get(PREFIX + name, least)
+def _read_number(least: int, name: str, value: object) -> int:
     if type(value) is not int or not least <= value <= MAX_NUMBER:
-        raise Malformed(f"{PREFIX}{name} is not a number from {least} up")
+        raise Malformed(f"{name} is not a number from {least} up")
     return value
 
 
-def _read_gathers(headers: Mapping[str, Any]) -> tuple[Gather, ...]:
-    text = _text(headers, PREFIX + "gathers")
+def _read_gathers(name: str, value: object) -> tuple[Gather, ...]:
+    text = _read_text(name, value)
     if not text:
         return ()
     if len(text) > MAX_HEADERS:
-        raise Malformed(f"{PREFIX}gathers is too long")
+        raise Malformed(f"{name} is too long")
     try:
         gathers = _GATHERS.decode(text)
     except (msgspec.DecodeError, UnicodeEncodeError, RecursionError) as error:
-        raise Malformed(f"{PREFIX}gathers: {error}") from error
+        raise Malformed(f"{name}: {error}") from error
     for gather in gathers:
-        _check_name(f"{PREFIX}gathers", gather.socket)
-        _check_name(f"{PREFIX}gathers", gather.call_id)
-        _check_name(f"{PREFIX}gathers", gather.generator)
+        _check_name(name, gather.socket)
+        _check_name(name, gather.call_id)
+        _check_name(name, gather.generator)
     return gathers
 
 
-def _read_flag(headers: Mapping[str, Any], name: str) -> bool:
-    value = headers.get(PREFIX + name, False)
+def _read_flag(name: str, value: object) -> bool:
     if not isinstance(value, bool):
-        raise Malformed(f"{PREFIX}{name} is not true or false")
+        raise Malformed(f"{name} is not true or false")
     return value
 
 
-def _read_time(properties: Mapping[str, Any], headers: Mapping[str, Any]) -> datetime | None:
-    seconds = properties.get("timestamp")
+def _read_time(seconds: object, exact: object) -> datetime | None:
     if seconds is None:
         return None
     if type(seconds) is not int:
         raise Malformed("timestamp is not a number")
-    exact = headers.get(PREFIX + "sent-us")
     if type(exact) is not int or exact // 1_000_000 != seconds:
         exact = seconds * 1_000_000
     try:
@@ -310,13 +304,17 @@ def _read_time(properties: Mapping[str, Any], headers: Mapping[str, Any]) -> dat
         raise Malformed(f"invalid timestamp {seconds}") from error
 
 
-def _microseconds(at: datetime) -> int:
-    return (at - _EPOCH) // _MICROSECOND
+def _is_foreign(name: object) -> bool:
+    """Return whether a header of another program is passed on; names that are not UTF-8 are bytes."""
+    return isinstance(name, str) and name != "traceparent" and not name.startswith(_NOT_FOREIGN)
 
 
-def _foreign(headers: Mapping[str, Any]) -> dict[str, str]:
-    return {k: v for k, v in headers.items() if isinstance(v, str) and _is_foreign(k)}
-
-
-def _is_foreign(name: str) -> bool:
-    return name != "traceparent" and not name.startswith((PREFIX, *_BROKERS_OWN))
+_READERS: dict[str, tuple[str, Callable[[str, object], object]]] = {
+    **{h: (name, _read_stored if h in _STORED else _read_text) for name, h in _OPTIONAL.items()},
+    _ATTEMPT: ("attempt", partial(_read_number, 1)),
+    _HOPS: ("hops", partial(_read_number, 0)),
+    _GATHERED: ("gathers", _read_gathers),
+    PREFIX + "again": ("again", _read_flag),
+    PREFIX + "keyed": ("keyed", _read_flag),
+}
+"""The field of a message for each header of flowctl, and the function that checks its value."""

@@ -23,7 +23,7 @@ class Batch:
         if reason:
             self.reasons[message_id] = reason
         self.left -= 1
-        if self.left == 0 and not self.future.done():
+        if self.left == 0:
             self.end(PublishFailed(self.reasons) if self.reasons else None)
 
     def end(self, error: Exception | None) -> None:

@@ -9,7 +9,9 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterable, Mapping
-from typing import Any, NamedTuple
+from typing import Any
+
+from msgspec import Struct
 
 from flowctl.broker.rabbit.fields import (
     CONTENT_TYPE,
@@ -48,7 +50,7 @@ _DELIVER_METHOD = 0x003C003C
 _SHORTS = [bytes([size]) for size in range(256)]
 
 
-class Delivered(NamedTuple):
+class Delivered(Struct, frozen=True):
     """A received message, with its properties as a table."""
 
     channel: int
@@ -67,7 +69,7 @@ class Delivered(NamedTuple):
         return str(read_short(self.place, at)[0])
 
 
-class Returned(NamedTuple):
+class Returned(Struct, frozen=True):
     """A message that the broker could not route."""
 
     channel: int
@@ -75,7 +77,7 @@ class Returned(NamedTuple):
     properties: dict[str, Any]
 
 
-class Confirm(NamedTuple):
+class Confirm(Struct, frozen=True):
     """The broker accepted or refused a published message, or all up to it."""
 
     channel: int
@@ -230,6 +232,9 @@ def _decode(data: bytes, at: int) -> Whole:
 
 def _read_body(data: bytes, at: int, channel: int, size: int) -> tuple[bytes, int]:
     """Return the body and where it ends."""
+    end = at + _FRAME.size + size
+    if size and end < len(data) and _FRAME.unpack_from(data, at) == (3, channel, size):
+        return data[end - size : end], end + 1  # one frame, as nearly always
     parts: list[bytes] = []
     left = size
     while left > 0:

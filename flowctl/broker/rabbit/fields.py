@@ -45,9 +45,12 @@ def read_properties(data: bytes, at: int, end: int, flags: int) -> dict[str, Any
 
 
 def read_short(data: bytes, at: int) -> tuple[str | bytes, int]:
-    """Return the short string at an offset, and its end."""
+    """Return the short string at an offset, as bytes if it is not UTF-8, and its end."""
     end = at + 1 + data[at]
-    return _text(data[at + 1 : end]), end
+    try:
+        return data[at + 1 : end].decode(), end
+    except UnicodeDecodeError:
+        return data[at + 1 : end], end
 
 
 @lru_cache(maxsize=256)
@@ -95,7 +98,10 @@ def _read_bytes(data: bytes, at: int) -> tuple[bytes, int]:
 def _read_text(data: bytes, at: int) -> tuple[str | bytes, int]:
     (size,) = _SIZE.unpack_from(data, at)
     end = at + 4 + size
-    return _text(data[at + 4 : end]), end
+    try:
+        return data[at + 4 : end].decode(), end
+    except UnicodeDecodeError:
+        return data[at + 4 : end], end
 
 
 def _read_flag(data: bytes, at: int) -> tuple[bool, int]:
@@ -127,13 +133,6 @@ def _number(form: str) -> _Read:
         return unpack(data, at)[0], at + size
 
     return read
-
-
-def _text(data: bytes) -> str | bytes:
-    try:
-        return data.decode()
-    except UnicodeDecodeError:
-        return data
 
 
 _READERS: dict[int, _Read] = {

@@ -274,11 +274,11 @@ class Publisher:
     def _pump(self) -> None:
         while self._waiting and self._ready and self._accepted and not self._link.blocked:
             item = self._waiting[0]
-            if not item.dead and not self._window.room(len(item.body)):
+            if (is_wanted := not item.dead) and not self._window.room(len(item.body)):
                 break
             self._waiting.popleft()
             self._waiting_bytes -= len(item.body)
-            if not item.dead:
+            if is_wanted:
                 self._send_or_prepare(item)
         self._emit()
 
@@ -366,10 +366,9 @@ class Publisher:
         self._pump()
 
     def _settle(self, item: PendingMessage, reason: str = "") -> None:
-        batch = item.batch
-        batch.settle(item.id, reason)
-        if batch.future.done():
-            self._loop.forget(batch.timer)
+        item.batch.settle(item.id, reason)
+        if not item.batch.left:
+            self._loop.forget(item.batch.timer)
 
     def _refuse(self, wanted: Callable[[PendingMessage], bool], reason: str) -> None:
         doomed = [item for item in self._waiting if wanted(item)]

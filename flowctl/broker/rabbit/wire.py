@@ -150,7 +150,7 @@ class Stream(AbstractStreamProtocol):
         data = self._came + data if self._came else data
         at = done = 0
         try:
-            while found := self._next(data, at):
+            while at < len(data) and (found := self._next(data, at)):
                 content, end = found
                 if content is not False:
                     start, done = done, end

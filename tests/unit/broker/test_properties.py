@@ -155,3 +155,8 @@ def test_limits_are_told_apart_from_nonsense() -> None:
         to_properties(message(body=b"x" * (MAX_BODY + 1)))
     with pytest.raises(TooLarge, match="headers"):
         to_properties(message(extra={"big": "x" * MAX_HEADERS}))
+
+
+def test_a_header_whose_name_is_not_utf_8_is_left_out() -> None:
+    headers = {b"caf\xe9": "latin", "tenant": "shop"}
+    assert from_properties({"headers": headers}, b"1").extra == {"tenant": "shop"}
