@@ -7,7 +7,6 @@ then passes the messages to their callbacks.
 from __future__ import annotations
 
 import threading
-from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
@@ -89,7 +88,7 @@ class Consumers:
         self._subscriptions: dict[int, EmbeddedSubscription] = {}
         self._numbers = 0
         self._turn = 0
-        self._outbox: deque[tuple[EmbeddedSubscription, int, list[Claimed]]] = deque()
+        self._outbox: list[tuple[EmbeddedSubscription, int, list[Claimed]]] = []
         self.generation = 0
         """Incremented whenever all tags become void."""
         self.session = 0
@@ -174,37 +173,44 @@ class Consumers:
             session = self.session
         self.writer.call(lambda tx: _close(tx, session, subscription, ids))
 
-    def check_all_queues(self) -> None:
-        """Claim messages from all queues, if a subscription has room; for the delivery thread."""
+    def check_all_queues(self) -> bool:
+        """Claim messages from all queues; for the delivery thread.
+
+        Return whether a subscription has room for them: then `due` is read as well.
+        """
         with self._lock:
             for subscription in self._subscriptions.values():
                 subscription.more = True
-        if self._with_room():
+        if has_room := bool(self._with_room()):
             self.writer.run_if_idle(_nothing)
+        return has_room
 
     def claim(self, tx: Transaction) -> None:
         """Claim messages for free places; called by the writer at the end of each transaction."""
         tx.awake = self.session
+        if self.session and (with_room := self._with_room(tx.touched)):
+            self._claim_for_all(tx, with_room)
         if tx.next_due and (self.due is None or tx.next_due < self.due):
             self.due = tx.next_due
             tx.after.append(self._wake)
-        with_room = self._with_room(tx.touched)
-        if not with_room or not self.session:
-            return
+
+    def _claim_for_all(self, tx: Transaction, subscriptions: list[EmbeddedSubscription]) -> None:
         if not sessions.is_present(tx, self.session):
             self.is_lost = True
             tx.after.append(self._wake)
             return
-        rows.process_due(tx)
-        for subscription in with_room:
+        due = rows.next_due_time(tx)
+        if due is not None and due <= tx.now:
+            rows.process_due(tx)
+            due = rows.next_due_time(tx)
+        tx.plan(due)
+        for subscription in subscriptions:
             self._claim_for(tx, subscription)
 
     def take(self) -> list[tuple[EmbeddedSubscription, int, list[Claimed]]]:
         """Return what was claimed and not delivered: subscription, generation, messages."""
-        taken = []
-        with suppress(IndexError):
-            while True:
-                taken.append(self._outbox.popleft())
+        with self._lock:
+            taken, self._outbox = self._outbox, []
         return taken
 
     def void(self) -> int:

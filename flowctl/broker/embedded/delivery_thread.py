@@ -77,6 +77,8 @@ class DeliveryThread:
         self._renewed_at = 0.0
         self._ripening: Future[None] | None = None
         self._next_tick = 0.0
+        self._claiming = 0
+        """The ID of the thread while it claims messages after a notification."""
 
     def start(self) -> None:
         """Open the session and start the thread, unless it runs.
@@ -94,6 +96,8 @@ class DeliveryThread:
 
     def wake(self) -> None:
         """Wake the thread."""
+        if threading.get_ident() == self._claiming:
+            return  # it looks for deliveries and due messages next
         with suppress(OSError):
             self._wake_in.send(b"w")
 
@@ -134,14 +138,16 @@ class DeliveryThread:
         poller.register(self._wake_out, select.POLLIN)
         if self._presence is not None:
             poller.register(self._presence.socket, select.POLLIN)
-        poller.poll(self._time_left() * 1000)
-        with suppress(BlockingIOError):
-            while self._wake_out.recv(4096):
-                pass
-        if self._heard():
-            self.consumers.check_all_queues()
-            self._deliver()
-            self._check_due()
+        ready = dict(poller.poll(self._time_left() * 1000))
+        # More than one read is rarely needed: the rest ends the next sleep at once.
+        if ready.pop(self._wake_out.fileno(), None):
+            self._wake_out.recv(4096)
+        if ready and self._heard():
+            self._claiming = threading.get_ident()
+            has_room = self.consumers.check_all_queues()
+            self._claiming = 0
+            if not has_room:
+                self._check_due()
 
     def _time_left(self) -> float:
         left = self._next_tick - self._clock.monotonic()

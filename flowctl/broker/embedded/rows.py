@@ -9,7 +9,6 @@ from __future__ import annotations
 import sqlite3
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any
 
 import msgspec
 from msgspec import Struct
@@ -21,6 +20,8 @@ from flowctl.errors import NotFound
 
 SWEEP = 1000
 """Maximum due or expired messages processed in one transaction."""
+_NO_COUNTS = {"ready": 0, "unacked": 0, "delayed": 0}
+_COUNT = f"UPDATE queue SET {', '.join(f'{name} = {name} + ?' for name in _NO_COUNTS)} WHERE id = ?"
 
 
 class QueueRow(Struct, kw_only=True):
@@ -70,8 +71,8 @@ class Transaction:
         self.after: list[Callable[[], object]] = []
         """Actions after the commit."""
         self._queues: dict[str, QueueRow | None] = {}
-        self._counts: dict[str, Counter[int]] = {"ready": Counter(), "unacked": Counter()}
-        self._counts["delayed"] = Counter()
+        self._counts: dict[int, dict[str, int]] = {}
+        """Changes of the counters that are not written yet, by queue."""
         self._next_id = 0
 
     def queue(self, name: str) -> QueueRow | None:
@@ -97,7 +98,9 @@ class Transaction:
 
     def count(self, what: str, queue: int, number: int) -> None:
         """Add to a counter of a queue."""
-        self._counts[what][queue] += number
+        if queue not in self._counts:
+            self._counts[queue] = _NO_COUNTS.copy()
+        self._counts[queue][what] += number
 
     def take_ids(self, number: int) -> range:
         """Reserve ids, which also define the position at the end of a queue."""
@@ -114,13 +117,12 @@ class Transaction:
 
     def flush(self) -> None:
         """Write the counters."""
-        for what, sums in self._counts.items():
-            changes = [(number, queue) for queue, number in sums.items() if number]
-            sums.clear()
-            if changes:
-                self.executemany(f"UPDATE queue SET {what} = {what} + ? WHERE id = ?", changes)
+        while self._counts:
+            queue, sums = self._counts.popitem()
+            self.execute(_COUNT, (*sums.values(), queue))
         if self._next_id:
             self.execute("UPDATE counter SET next_id = ?", (self._next_id,))
+            self._next_id = 0
 
 
 def make_queue(tx: Transaction, spec: QueueSpec) -> None:
@@ -212,7 +214,7 @@ def process_due(tx: Transaction) -> None:
     tx.flush()
 
 
-def next_due_time(connection: sqlite3.Connection) -> float | None:
+def next_due_time(connection: sqlite3.Connection | Transaction) -> float | None:
     """Return the wall clock time at which `process_due` has work next."""
     row = connection.execute(
         f"SELECT min(ready_at) FROM message INDEXED BY message_due WHERE owner = {DELAYED}"
@@ -233,21 +235,17 @@ def _read_queue(tx: Transaction, name: str) -> QueueRow | None:
 
 
 def _write(tx: Transaction, accepted: Sequence[tuple[NewMessage, QueueRow]]) -> None:
-    messages: list[tuple[Any, ...]] = []
-    ids = tx.take_ids(len(accepted))
-    for place, (item, row) in zip(ids, accepted, strict=True):
+    messages, contents = [], []
+    for place, (item, row) in zip(tx.take_ids(len(accepted)), accepted, strict=True):
         if item.delay > 0:
             owner, ready_at, expires_at = DELAYED, tx.now + item.delay, None
         else:
             owner, ready_at, expires_at = READY, None, _expiry(tx, row.spec)
         messages.append((place, row.id, owner, place, item.message_id, ready_at, expires_at))
+        contents.append((place, item.properties, item.body))
         tx.plan(ready_at or expires_at)
-    contents = [
-        (place, item.properties, item.body) for place, (item, _) in zip(ids, accepted, strict=True)
-    ]
-    for (queue, owner), number in Counter((row[1], row[2]) for row in messages).items():
-        tx.count("ready" if owner == READY else "delayed", queue, number)
-        tx.touched.add(queue)
+        tx.count("ready" if owner == READY else "delayed", row.id, 1)
+        tx.touched.add(row.id)
     tx.executemany(
         "INSERT INTO message (id, queue, owner, seq, message_id, ready_at, expires_at)"
         " VALUES (?, ?, ?, ?, ?, ?, ?)",
