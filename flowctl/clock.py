@@ -7,11 +7,9 @@ It also holds the deadline of the current operation: code with a timeout runs th
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 from contextvars import ContextVar
 from datetime import UTC, datetime
-from functools import cache
+from functools import cache, partial
 from math import inf
 from pathlib import Path
 from typing import Protocol
@@ -23,6 +21,8 @@ TOLERANCE = 2.0
 """Seconds by which the clock of a host may differ from that of the database and still be used."""
 
 _DEADLINE: ContextVar[float] = ContextVar("flowctl_deadline", default=inf)
+_since_boot = partial(time.clock_gettime, time.CLOCK_BOOTTIME)
+"""Unlike the monotonic clock, it counts sleep."""
 
 
 class Clock(Protocol):
@@ -44,9 +44,9 @@ class SystemClock:
         """Return the current time, with time zone UTC."""
         return datetime.now(UTC)
 
-    def monotonic(self) -> float:
-        """Return the seconds of a clock that never goes backwards, for durations and deadlines."""
-        return time.monotonic()
+    monotonic = staticmethod(
+        time.monotonic
+    )  # no wrapper: a worker reads it thirty times for a call
 
 
 class ClusterClock(SystemClock):
@@ -66,7 +66,8 @@ class ClusterClock(SystemClock):
 
     def now(self) -> datetime:
         """Return the current time, with time zone UTC."""
-        return datetime.fromtimestamp(time.time() - self.host_offset(), UTC)
+        offset = self.host_offset()
+        return datetime.fromtimestamp(time.time() - offset, UTC) if offset else datetime.now(UTC)
 
     def host_offset(self) -> float:
         """Return the seconds by which this host's clock is ahead; 0 if it is about right."""
@@ -81,10 +82,6 @@ def host_offset(clock: Clock) -> float:
     return clock.host_offset() if isinstance(clock, ClusterClock) else 0.0
 
 
-def _since_boot() -> float:
-    return time.clock_gettime(time.CLOCK_BOOTTIME)  # unlike the monotonic clock, it counts sleep
-
-
 @cache
 def boot_id() -> str:
     """Return the ID of the present boot of this host, since which its monotonic clock runs."""
@@ -96,19 +93,21 @@ def era() -> int:
     return time.time_ns() >> 26
 
 
-@contextmanager
-def within(seconds: float | None) -> Iterator[None]:
-    """Limit the time that the code inside the `with` waits for broker and database.
+class within:  # noqa: N801 - used like a function, as `contextlib.suppress`
+    """Limits the time that the code inside the `with` waits for broker and database.
 
     None sets no limit; of nested limits, the earliest applies. A wait that exceeds it raises its own
     error.
     """
-    ends = inf if seconds is None else time.monotonic() + seconds
-    token = _DEADLINE.set(min(ends, _DEADLINE.get()))
-    try:
-        yield
-    finally:
-        _DEADLINE.reset(token)
+
+    def __init__(self, seconds: float | None) -> None:
+        self._seconds = inf if seconds is None else seconds
+
+    def __enter__(self) -> None:
+        self._token = _DEADLINE.set(min(time.monotonic() + self._seconds, _DEADLINE.get()))
+
+    def __exit__(self, *_error: object) -> None:
+        _DEADLINE.reset(self._token)
 
 
 def until_deadline() -> float:
@@ -125,4 +124,4 @@ def time_left(most: float) -> float:
     ...     time_left(30.0)
     1.0
     """
-    return min(most, max(LEAST, until_deadline()))
+    return min(most, max(LEAST, _DEADLINE.get() - time.monotonic()))

@@ -63,7 +63,7 @@ class Stand:
         return executor
 
     def give(self, items: Sequence[ActiveCall]) -> None:
-        self.crew.pace = MeanDuration(mean=0.0001, seen=50)
+        self.crew.set_pace(MeanDuration(mean=0.0001, seen=50))
         for item in items:
             executor = self.crew.take(item)
             assert executor is not None

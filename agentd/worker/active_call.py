@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
 from datetime import datetime
+
+from msgspec import Struct, field
 
 from agentd.worker.emitted_events import EmittedEvents
 from agentd.worker.masking import NO_SECRETS, Mask
@@ -17,8 +18,7 @@ DOUBTED_AFTER = 3
 """Redeliveries of a message after which its call is suspect."""
 
 
-@dataclass(slots=True)
-class ActiveCall:
+class ActiveCall(Struct):
     """One delivery that becomes one execution."""
 
     tags: list[tuple[int, int]]
@@ -72,8 +72,9 @@ class ActiveCall:
     @property
     def is_awaited(self) -> bool:
         """Whether its sender or a canvas waits for the outcome."""
-        asked = any(message.reply_to for message in (self.message, *self.joined))
-        return asked or bool(self.message.canvas)
+        if self.message.reply_to or self.message.canvas:
+            return True
+        return bool(self.joined) and any(message.reply_to for message in self.joined)
 
     def merge(self, delivery: Delivery) -> bool:
         """Add another delivery of the message; return whether it is a duplicate to be acknowledged.

@@ -5,8 +5,10 @@ from __future__ import annotations
 import random
 from collections import deque
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import datetime
+
+from msgspec import Struct, field
 
 from agentd.worker.active_call import ActiveCall
 from agentd.worker.canvas_steps import reject, settle
@@ -23,8 +25,7 @@ MAX_BATCH = 256
 """Maximum outcomes in one commit."""
 
 
-@dataclass(slots=True)
-class Commit:
+class Commit(Struct):
     """A call that has ended, with what to record and send for it."""
 
     item: ActiveCall
@@ -53,24 +54,23 @@ def unrun_commits(
     ]
 
 
-@dataclass(slots=True)
-class PendingWork:
+class PendingWork(Struct):
     """Work for the committer, added by other threads while they hold its condition."""
 
     commits: deque[Commit] = field(default_factory=deque)
-    lookups: list[ActiveCall] = field(default_factory=list)
-    arrivals: list[tuple[ActiveCall, Arrival]] = field(default_factory=list)
-    starts: list[ActiveCall] = field(default_factory=list)
-    begun: list[Call] = field(default_factory=list)
-    claims: list[tuple[ActiveCall, Claim]] = field(default_factory=list)
-    emitted: list[Event] = field(default_factory=list)
-    running: list[CallId] = field(default_factory=list)
+    lookups: list[ActiveCall] = []
+    arrivals: list[tuple[ActiveCall, Arrival]] = []
+    starts: list[ActiveCall] = []
+    begun: list[Call] = []
+    claims: list[tuple[ActiveCall, Claim]] = []
+    emitted: list[Event] = []
+    running: list[CallId] = []
     """Calls to lease, as their messages may also be delivered to another worker."""
-    returned: list[CallId] = field(default_factory=list)
+    returned: list[CallId] = []
     """Calls that this worker returned before they started: their leases end."""
-    late: list[Batch] = field(default_factory=list)
+    late: list[Batch] = []
     """Published outputs whose calls were leased while they waited."""
-    sent: list[Outgoing] = field(default_factory=list)
+    sent: list[Outgoing] = []
 
     def is_empty(self) -> bool:
         """Return whether there is nothing but `sent`, which can wait for the next commit."""

@@ -13,6 +13,7 @@ from datetime import datetime
 from functools import lru_cache
 
 import msgspec
+from msgspec import structs
 
 from agentd.worker import routing
 from agentd.worker.active_call import ActiveCall
@@ -59,9 +60,9 @@ def _settled(
     if not message.canvas:
         return _keyed(routing.settle(route, message, outcome, received_at, jitter), message)
     if route.processor.spec.type is ProcessorType.GATE and not (outcome.failure or outcome.routes):
-        outcome = replace(outcome, failure=NOT_PASSED)
+        outcome = structs.replace(outcome, failure=NOT_PASSED)
     if outcome.scatter:
-        outcome = replace(outcome, result=_list(outcome.outputs or []), content_type=_JSON)
+        outcome = structs.replace(outcome, result=_list(outcome.outputs or []), content_type=_JSON)
     finished = routing.settle(_alone(route), message, outcome, received_at, jitter)
     return _step(finished, message)
 
@@ -80,7 +81,7 @@ def _keyed(finished: Finished, message: Message) -> Finished:
     """Record a call with a key whatever `track` says: repeats are recognised by it."""
     if message.keyed and not finished.record:
         finished.record, finished.result = True, None
-        finished.call = msgspec.structs.replace(finished.call, output="", size=0)
+        finished.call = structs.replace(finished.call, output="", size=0)
     return finished
 
 
@@ -102,7 +103,7 @@ def _launched(route: Route, message: Message, outcome: CallEnd, received_at: dat
     )
     call = routing.waiting(route, message, received_at=received_at)
     return Finished(
-        call=msgspec.structs.replace(call, started_at=outcome.started_at),
+        call=structs.replace(call, started_at=outcome.started_at),
         launch=Launch(canvas=canvas, body=outcome.result, content_type=outcome.content_type),
     )
 
@@ -121,7 +122,7 @@ def _broken(route: Route, message: Message, at: datetime) -> Finished:
 
 
 def _alone(route: Route) -> Route:
-    return replace(route, outbound=())
+    return replace(route, outbound=()) if route.outbound else route
 
 
 def _step(finished: Finished, message: Message) -> Finished:

@@ -13,7 +13,6 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from itertools import chain
 from typing import Any, TypeVar
 
 from agentd.worker.active_call import ActiveCall
@@ -131,7 +130,11 @@ class Committer:
 
         The start of a suspect call is recorded when an executor is idle; then `run` is called.
         """
-        if item.suspect and item is not self._starting and pool.busy() < len(pool.serving()):
+        if (
+            item.suspect
+            and item is not self._starting
+            and len(pool.working()) < len(pool.serving())
+        ):
             self._starting = item
             with self._changed:
                 self._pending.starts.append(item)
@@ -230,20 +233,25 @@ class Committer:
             return
         took = began, self._control.clock.monotonic()
         reach("worker.committed")
-        self._retry(lambda: self._duplicates.release(commit.item.message.id for commit in commits))
-        won = [commit for commit in commits if is_winner(commit.finished, winners)]
-        outcomes = chain.from_iterable(replies_of(c.item, c.finished, took) for c in won)
-        self._reply([*outcomes, *winners.answers])
-        lost = [commit.item for commit in commits if not is_winner(commit.finished, winners)]
-        outgoing = [message for commit in won for message in commit.finished.outgoing]
-        outgoing += [
-            message for commit in won for message in winners.get(commit.finished.call.id, ())
-        ]
+        if self._duplicates.has_leases:
+            self._retry(lambda: self._duplicates.release(c.item.message.id for c in commits))
         # Only a recorded call does not run again if its message is redelivered.
-        acks_later = all(commit.item.is_awaited and commit.finished.record for commit in won)
-        self._outputs.publish(
-            Batch([commit.item for commit in won], outgoing, acks_later=acks_later)
-        )
+        won, lost, outcomes = Batch([], [], acks_later=True), [], []
+        next_steps: list[Outgoing] = []
+        for commit in commits:
+            item, finished = commit.item, commit.finished
+            if not is_winner(finished, winners):
+                lost.append(item)
+                continue
+            won.items.append(item)
+            won.outgoing += finished.outgoing
+            next_steps += winners.get(finished.call.id, ())
+            if is_awaited := item.is_awaited:
+                outcomes += replies_of(item, finished, took)
+            won.acks_later &= is_awaited and finished.record
+        won.outgoing += next_steps
+        self._reply([*outcomes, *winners.answers])
+        self._outputs.publish(won)
         if lost:
             # Another worker recorded these first, or runs a later attempt: it sends the outputs.
             self._reply(replies_from_record(lost))

@@ -46,6 +46,11 @@ class Duplicates:
         self._worker = worker
         self._leased: set[CallId] = set()
 
+    @property
+    def has_leases(self) -> bool:
+        """Whether this worker has leased any call."""
+        return bool(self._leased)
+
     def judge(self, items: Sequence[ActiveCall]) -> Verdict:
         """Decide what to do with deliveries, and lease the calls that run here."""
         verdict = Verdict()

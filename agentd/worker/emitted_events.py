@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, field
 from datetime import datetime
 
 import msgspec
@@ -20,11 +19,10 @@ MAX_DEPTH = 200
 _STRING = re.compile(rb'"(?:[^"\\]|\\.)*"')
 
 
-@dataclass(slots=True)
-class EmittedEvents:
+class EmittedEvents(msgspec.Struct):
     """Emitted events that were not written yet."""
 
-    _held: list[Event] = field(default_factory=list)
+    _held: list[Event] = []
     _dropped: int = 0
 
     def take(self, event: Event) -> None:

@@ -10,6 +10,7 @@ import selectors
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from math import inf
+from operator import attrgetter
 from typing import Any
 
 from agentd.worker.active_call import ActiveCall
@@ -35,7 +36,7 @@ log = logging.getLogger(__name__)
 
 RECALL_AFTER = 0.05
 """Seconds that a call may run before the calls queued behind it are recalled."""
-_STREAMS = ("stdout", "stderr")
+_is_awaited = attrgetter("is_awaited")
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,16 +64,19 @@ class ExecutorManager:
         clock: Clock,
     ) -> None:
         self.pool = Pool(selector, make)
-        self.pace = MeanDuration()
+        self.set_pace(MeanDuration())
         self._selector = selector
         self._callbacks = callbacks
         self._clock = clock
         self._closing = False
 
+    def set_pace(self, pace: MeanDuration) -> None:
+        """Set the duration of calls, which decides how many an executor is given."""
+        self.pace, self._ahead, self._packed = pace, ahead(pace), packed(pace)
+
     def take(self, item: ActiveCall) -> Executor | None:
         """Give the call to an executor and return it; None if none may take another."""
-        now = self._clock.monotonic()
-        executor = self.pool.choose(ahead(self.pace), now, packed(self.pace))
+        executor = self.pool.choose(self._ahead, self._clock.monotonic(), self._packed)
         if executor is None:
             return None
         item.mask = executor.mask
@@ -84,27 +88,36 @@ class ExecutorManager:
 
     def running(self) -> list[ActiveCall]:
         """Return the calls that run now."""
-        return [executor.calls[0] for executor in self.pool if executor.calls]
+        return [executor.calls[0] for executor in self.pool.working()]
 
     def is_stuck(self) -> bool:
         """Return whether every serving executor is in a long call."""
-        serving = self.pool.serving()
+        return self._are_stuck(self.pool.serving())
+
+    def _are_stuck(self, serving: Sequence[Executor]) -> bool:
         late = self._clock.monotonic() - LONG
-        return bool(serving) and all(e.calls and e.calls[0].started < late for e in serving)
+        for executor in serving:
+            if not executor.calls or executor.calls[0].started >= late:
+                return False
+        return bool(serving)
 
     def window(self) -> int:
         """Return how many deliveries to hold for the executors, including running calls."""
-        return window(self.pace, len(self.pool.serving()), stuck=self.is_stuck())
+        serving = self.pool.serving()
+        return window(self.pace, len(serving), stuck=self._are_stuck(serving))
 
     def linger(self, ended: Sequence[ActiveCall], ready: Collection[ActiveCall]) -> float:
         """Return how long outcomes may wait for others: 0 if an executor is idle."""
+        if any(map(_is_awaited, ended)):
+            return 0.0
         serving = self.pool.serving()
         is_idle = sum(not executor.calls for executor in serving) > len(ready)
-        is_hurry = any(item.is_awaited for item in ended)
-        return 0.0 if is_idle or is_hurry else linger(self.pace, len(serving))
+        return 0.0 if is_idle else linger(self.pace, len(serving))
 
     def handle_events(self, executor: Executor, stream: str | None, events: int) -> None:
         """Handle selector events of an executor: its socket, or an output pipe."""
+        if executor not in self.pool:  # an earlier event of the same turn removed it
+            return
         if stream is not None:
             self._drain(executor, stream)
             return
@@ -119,11 +132,12 @@ class ExecutorManager:
         Calls queued behind a long one are recalled, and executors over their memory limit are
         killed.
         """
-        return min(self._recall_waiting(), self._limit_memory())
+        busy = self.pool.working()
+        return min(self._recall_waiting(busy), self._limit_memory(busy)) if busy else inf
 
-    def _limit_memory(self) -> float:
+    def _limit_memory(self, busy: Sequence[Executor]) -> float:
         now, due = self._clock.monotonic(), inf
-        for executor in self.pool:
+        for executor in busy:
             if not executor.memory.limit or not executor.calls:
                 continue
             call = executor.calls[0]
@@ -133,9 +147,9 @@ class ExecutorManager:
                 due = min(due, executor.memory.due)
         return due
 
-    def _recall_waiting(self) -> float:
+    def _recall_waiting(self, busy: Sequence[Executor]) -> float:
         now, due = self._clock.monotonic(), inf
-        for executor in self.pool:
+        for executor in busy:
             if len(executor.calls) < 2:
                 continue
             late = max(executor.calls[0].started, executor.recalled) + RECALL_AFTER
@@ -217,11 +231,12 @@ class ExecutorManager:
             return
         ended: list[tuple[ActiveCall, CallEnd]] = []
         # Text from the output pipes is assigned to the call before the first frame: it has no call id.
-        for stream in _STREAMS:
+        for stream in executor.readable_streams():
             self._drain(executor, stream)
         for frame in frames:
             self._handle_frame(executor, frame, ended)
         if ended:
+            self.set_pace(self.pace)
             self._callbacks.ended(ended)
 
     def _handle_frame(
@@ -261,7 +276,7 @@ class ExecutorManager:
         self._callbacks.ended([(item, outcome)])
 
     def _on_exit(self, executor: Executor) -> None:
-        for stream in _STREAMS:
+        for stream in executor.readable_streams():
             self._drain(executor, stream)
         was, call = executor.phase, next(iter(executor.calls), None)
         is_oversized = executor.memory.was_enforced(call)
@@ -308,7 +323,7 @@ class ExecutorManager:
             return
         text = executor.drain(number)
         if text == "":
-            return  # as after nearly every frame
+            return
         if text and executor.calls:
             take_output(executor.calls[0], stream, text)
             return
@@ -327,7 +342,7 @@ def call_head(item: ActiveCall) -> dict[str, Any]:
         "task": route.socket.spec.task,
         "content_type": item.content_type,
         "named": item.named,
-        "plugs": [plug.name for plug in route.outbound if plug.network == route.network],
+        "plugs": route.plug_names,
         "context": {
             "call_id": message.id,
             "run_id": message.run_id,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import select
 from codecs import getincrementaldecoder
 from collections import deque
 from collections.abc import Callable
@@ -40,6 +41,8 @@ class Executor:
 
     gpus = AssignedGpus()
     """Its GPUs; none if its processor reserves none."""
+    is_full = False
+    """Whether frames wait until its socket has room."""
 
     def __init__(
         self,
@@ -59,8 +62,7 @@ class Executor:
             self._permits.hand_over()
         self.socket = self._process.link
         self.stdout, self.stderr = self._process.stdout, self._process.stderr
-        for stream in (self.stdout, self.stderr):
-            os.set_blocking(stream, False)
+        self._streams = _poller(self.stdout, self.stderr)
         self._decoders = {
             stream: getincrementaldecoder("utf-8")("replace")
             for stream in (self.stdout, self.stderr)
@@ -128,6 +130,10 @@ class Executor:
             return None
         return self._reader.feed(data) if data else None
 
+    def readable_streams(self) -> list[str]:
+        """Return the names of the output pipes that contain text, or have ended."""
+        return ["stdout" if n == self.stdout else "stderr" for n, _ in self._streams.poll(0)]
+
     def drain(self, stream: int) -> str | None:
         """Return the content of an output pipe, or None at its end."""
         try:
@@ -168,3 +174,12 @@ class Executor:
             with contextlib.suppress(OSError):
                 os.close(stream)
         return status
+
+
+def _poller(*pipes: int) -> select.poll:
+    """Make pipes non-blocking, and return the object that tells which of them can be read."""
+    poller = select.poll()
+    for pipe in pipes:
+        os.set_blocking(pipe, False)
+        poller.register(pipe, select.POLLIN)
+    return poller

@@ -38,6 +38,9 @@ class Kind(IntEnum):
     EMIT = 16
 
 
+_KINDS = {kind.value: kind for kind in Kind}
+
+
 class Frame(msgspec.Struct, frozen=True):
     """A decoded frame."""
 
@@ -70,32 +73,20 @@ class Reader:
         if len(self._buffer) < self._wanted:
             return []
         frames: list[Frame] = []
-        start = 0
-        view = bytes(self._buffer)
-        while (end := self._end(view, start)) is not None:
-            frames.append(self._frame(view, start))
+        view, start, self._wanted = bytes(self._buffer), 0, _FIXED.size
+        while len(view) - start >= _FIXED.size:
+            kind, head, body = _FIXED.unpack_from(view, start)
+            if head + body > _LIMIT:
+                raise Malformed("an executor sent data that are not a frame")
+            end = start + _FIXED.size + head + body
+            if end > len(view):
+                self._wanted = end - start
+                break
+            try:
+                about = _decode(view[start + _FIXED.size : end - body])
+                frames.append(Frame(_KINDS[kind], about, view[end - body : end]))
+            except (KeyError, ValueError, msgspec.DecodeError) as error:
+                raise Malformed("an executor sent an unreadable frame") from error
             start = end
-        if start:
-            del self._buffer[:start]
+        del self._buffer[:start]
         return frames
-
-    def _end(self, view: bytes, start: int) -> int | None:
-        if len(view) - start < _FIXED.size:
-            self._wanted = _FIXED.size
-            return None
-        _, head, body = _FIXED.unpack_from(view, start)
-        if head + body > _LIMIT:
-            raise Malformed("an executor sent data that are not a frame")
-        self._wanted = _FIXED.size + head + body
-        end: int = start + self._wanted
-        return end if len(view) >= end else None
-
-    def _frame(self, view: bytes, start: int) -> Frame:
-        kind, head, body = _FIXED.unpack_from(view, start)
-        at = start + _FIXED.size
-        try:
-            return Frame(
-                Kind(kind), _decode(view[at : at + head]), view[at + head : at + head + body]
-            )
-        except (ValueError, msgspec.DecodeError) as error:
-            raise Malformed("an executor sent an unreadable frame") from error

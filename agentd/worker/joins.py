@@ -24,6 +24,8 @@ JSON = "application/json"
 
 def is_join(item: ActiveCall) -> bool:
     """Return whether the call only contributes a value to a join."""
+    if item.route.inbound is None:
+        return bool(item.message.argument)
     return bool(_argument(item) or _gathers(item))
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ctypes
+import gc
 import logging
 import os
 import signal
@@ -19,6 +20,9 @@ from flowctl.settings import load
 _PR_SET_CHILD_SUBREAPER = 36
 _BROKEN_THREAD = 70
 """Exit status after an unexpected error in any thread."""
+_NEW_OBJECTS = 20_000
+"""Objects after which Python searches for garbage. With its default of 700, it examines each call that the
+worker holds several times, which takes an eighth of the worker's time."""
 
 
 def main(arguments: list[str]) -> int:
@@ -30,6 +34,7 @@ def main(arguments: list[str]) -> int:
         set_up(settings.log_level, "json")
         identity = read_identity(arguments[-1])
         threading.excepthook = _end
+        gc.set_threshold(_NEW_OBJECTS)
         # Orphaned processes of user code become our children, so that they can be found and killed.
         ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
         with open_control(settings, name=identity.worker) as control:

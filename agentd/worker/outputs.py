@@ -14,6 +14,8 @@ from concurrent.futures import Future
 from dataclasses import dataclass, field
 from functools import partial
 
+from msgspec import Struct
+
 from agentd.worker.active_call import ActiveCall
 from flowctl.errors import PublishFailed
 from flowctl.model.messages import Outgoing
@@ -31,8 +33,7 @@ _ROUTED_BY = 4
 """Attempts after which a missing queue counts as deleted."""
 
 
-@dataclass(slots=True, eq=False)
-class Batch:
+class Batch(Struct, eq=False):
     """Calls whose outputs are published together, and acknowledged when all are confirmed."""
 
     items: list[ActiveCall]

@@ -43,18 +43,22 @@ class Pool:
         """Iterate over the living executors."""
         return iter(list(self._executors.values()))
 
+    def __contains__(self, executor: Executor) -> bool:
+        """Return whether an executor was not removed yet."""
+        return executor.number in self._executors
+
     def serving(self) -> list[Executor]:
         """Return the executors that accept calls."""
-        return [executor for executor in self if executor.serves]
+        return [e for e in self._executors.values() if e.phase is Phase.READY]
 
     @property
     def is_idle(self) -> bool:
         """Whether all desired executors serve and none has a call."""
         return len(self._executors) == self.size and all(e.serves and not e.calls for e in self)
 
-    def busy(self) -> int:
-        """Return the number of executors with a call."""
-        return sum(1 for executor in self if executor.calls)
+    def working(self) -> list[Executor]:
+        """Return the executors with a call."""
+        return [executor for executor in self._executors.values() if executor.calls]
 
     def adjust(self, now: float) -> None:
         """Start missing executors and retire surplus ones."""
@@ -95,22 +99,23 @@ class Pool:
         unknown. Up to `packed` calls are so short that the next one goes to an executor that has
         some already: waking another process would cost more.
         """
-        free = [
-            e
-            for e in self._executors.values()
-            if e.serves
-            and (not e.calls or (len(e.calls) < ahead and now - e.calls[0].started < AHEAD_SECONDS))
-        ]
-        return min(free, key=lambda e: _rank(len(e.calls), packed), default=None)
+        best = None
+        for executor in self._executors.values():
+            calls = executor.calls
+            if calls and (len(calls) >= ahead or now - calls[0].started >= AHEAD_SECONDS):
+                continue
+            if executor.phase is Phase.READY and (
+                best is None or _rank(len(calls), packed) < _rank(len(best.calls), packed)
+            ):
+                best = executor
+        return best
 
     def flush(self, executor: Executor) -> None:
         """Write pending frames, and wait for the socket if it accepts no more."""
-        events = selectors.EVENT_READ
-        if executor.flush():
-            events |= selectors.EVENT_WRITE
-        key = self._selector.get_key(executor.socket)
-        if key.events != events:
-            self._selector.modify(executor.socket, events, key.data)
+        if (is_full := executor.flush()) != executor.is_full:
+            executor.is_full = is_full
+            events = selectors.EVENT_READ | (selectors.EVENT_WRITE if is_full else 0)
+            self._selector.modify(executor.socket, events, (executor, None))
 
     def late(self, now: float) -> list[Executor]:
         """Return the executors that have been starting for too long."""

@@ -11,11 +11,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
+from functools import cached_property
 from typing import Any
 
 import msgspec
 
-from agentd.worker.exceptions import classes_of, is_covered
+from agentd.worker.retries import next_attempt
 from flowctl import decoding
 from flowctl.broker.properties import check_body
 from flowctl.errors import TooLarge
@@ -27,25 +28,18 @@ from flowctl.model.messages import Failure, Gather, Message, Outgoing
 from flowctl.model.naming import dead_queue, leaves_network, named_target
 from flowctl.model.nodes import UNMATCHED, ProcessorType
 from flowctl.model.states import CallStatus
-from flowctl.planning.backoff import retry_delay
 
 ABSENT = "application/x-flowctl-absent"
 """Content type of a message that announces that a position of a gather stays empty."""
-CRASH_ATTEMPTS = 3
-"""Number of times that a call may crash its executor before it fails."""
 MAX_HOPS = 1000
 _MAX_INPUT = 64 * 1024
 """Bytes of input included in a failure."""
-_FINAL = frozenset({"malformed", "schema", "rejected"})
-"""Failures that another attempt would repeat."""
-_CRASHES = frozenset({"killed", "memory"})
 _SKIPPED = Failure(
     type="skipped", message="no value for this position; the gather completes without it"
 )
 
 
-@dataclass(slots=True)
-class CallOutput:
+class CallOutput(msgspec.Struct):
     """One value that a call sends; only to the plug `plug` if that is set."""
 
     body: bytes
@@ -53,8 +47,7 @@ class CallOutput:
     plug: str | None = None
 
 
-@dataclass(slots=True)
-class CallEnd:
+class CallEnd(msgspec.Struct):
     """How the execution of one call ended."""
 
     started_at: datetime
@@ -75,7 +68,7 @@ class CallEnd:
     """The scatters that the outputs still belong to; None: those of the message."""
 
 
-@dataclass(slots=True, frozen=True)
+@dataclass(frozen=True)
 class Route:
     """The origin of a call and the possible destinations of its outcome."""
 
@@ -99,6 +92,11 @@ class Route:
     extras: Mapping[str, Any] = field(default_factory=dict)
     """Additional fields of each CALL frame, by the type of the processor."""
 
+    @cached_property
+    def plug_names(self) -> list[str]:
+        """The plugs that the function may name."""
+        return [plug.name for plug in self.outbound if plug.network == self.network]
+
 
 def settle(
     route: Route, message: Message, outcome: CallEnd, received_at: datetime, jitter: float
@@ -106,12 +104,12 @@ def settle(
     """Return what is committed for a call that ended; `jitter` in [0, 1) randomises a retry."""
     if outcome.failure is None:
         finished = _succeeded(route, message, outcome, received_at)
-        outcome.failure = _too_large(finished.outgoing)
+        outcome.failure = _too_large(finished.outgoing) if finished.outgoing else None
         if outcome.failure is None:
             return finished
     if outcome.failure.type == "cancelled":
         return _cancelled(route, message, outcome, received_at)
-    delay = _retry(route.processor, message, outcome.failure, outcome.classes, jitter)
+    delay = next_attempt(route.processor, message, outcome.failure, outcome.classes, jitter)
     if delay is None:
         return _failed(route, message, outcome, received_at)
     return _retrying(route, message, outcome, received_at, delay)
@@ -142,15 +140,7 @@ def skip(route: Route, message: Message, at: datetime) -> Finished:
 
 
 def _succeeded(route: Route, message: Message, outcome: CallEnd, received_at: datetime) -> Finished:
-    outputs = outcome.outputs
-    if outputs is None:
-        outputs = [CallOutput(outcome.result, outcome.content_type)]
-    sent = _send(route, message, outputs, outcome)
-    used = {item.message.plug for item in sent}
-    gathers = _inherited(message, outcome)
-    if outcome.scatter and not outputs:
-        gathers = (*gathers, Gather(route.socket.name, message.id, 0, 0, route.socket.id))
-    sent += _absent(route, message, gathers, used)
+    sent = _outputs(route, message, outcome) if route.outbound else []
     call = _call(route, message, CallStatus.FINISHED, received_at, outcome, outputs=len(sent))
     return Finished(
         call=call,
@@ -161,10 +151,20 @@ def _succeeded(route: Route, message: Message, outcome: CallEnd, received_at: da
     )
 
 
+def _outputs(route: Route, message: Message, outcome: CallEnd) -> list[Outgoing]:
+    outputs = outcome.outputs
+    if outputs is None:
+        outputs = [CallOutput(outcome.result, outcome.content_type)]
+    sent = _send(route, message, outputs, outcome)
+    used = {item.message.plug for item in sent}
+    gathers = _inherited(message, outcome)
+    if outcome.scatter and not outputs:
+        gathers = (*gathers, Gather(route.socket.name, message.id, 0, 0, route.socket.id))
+    return sent + _absent(route, message, gathers, used)
+
+
 def _plugs_for(route: Route, outcome: CallEnd) -> list[Plug]:
     """Return the plugs for the outputs; what no route of a router accepted goes to `unmatched`."""
-    if not route.outbound:
-        return []
     kind, type_ = PlugKind.RESULT, route.processor.spec.type
     if type_ is ProcessorType.GATE:
         kind, outcome.routes = (kind if outcome.routes else PlugKind.REJECT), None
@@ -238,24 +238,6 @@ def _absent(
         for plug in route.outbound
         if plug.name in route.gathering and plug.name not in used
     ]
-
-
-def _retry(
-    processor: Processor,
-    message: Message,
-    failure: Failure,
-    classes: Sequence[str],
-    jitter: float,
-) -> float | None:
-    """Return the seconds until the next attempt, or None where there is none."""
-    rule = processor.spec.retry
-    if failure.type in _CRASHES and message.attempt < CRASH_ATTEMPTS:
-        return 0.0
-    if message.attempt > rule.max or failure.type in _FINAL:
-        return None
-    if rule.on and not is_covered(failure.type, classes or classes_of(failure.type), rule.on):
-        return None
-    return retry_delay(rule.backoff, rule.cap, message.attempt, jitter)
 
 
 def _retrying(

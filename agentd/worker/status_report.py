@@ -45,7 +45,7 @@ def snapshot(
     """Return the present state of a worker with these executors and this assignment."""
     return WorkerSnapshot(
         serving=len(pool.serving()),
-        busy=pool.busy(),
+        busy=len(pool.working()),
         pids=tuple(executor.pid for executor in pool),
         is_draining=is_draining,
         is_paused=is_paused(assignment),

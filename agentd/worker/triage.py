@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
-from itertools import chain
+from collections.abc import Callable, Mapping, Sequence
+
+from msgspec import Struct
 
 from agentd.worker.active_call import ActiveCall, active_call_of
 from agentd.worker.builtin_processors import call_extras
@@ -24,6 +24,7 @@ from flowctl.model.placement import Assignment
 log = logging.getLogger(__name__)
 
 Key = tuple[CallId, int]
+_CYCLE = Failure(type="cycle", message=f"it passed more than {MAX_HOPS} plugs")
 
 
 def key_of(message: Message) -> Key:
@@ -31,27 +32,23 @@ def key_of(message: Message) -> Key:
     return message.id, message.attempt
 
 
-@dataclass(slots=True)
-class TriagedBatch:
+class TriagedBatch(Struct):
     """A batch of deliveries, sorted by what to do with each."""
 
-    run: list[ActiveCall] = field(default_factory=list)
-    look: list[ActiveCall] = field(default_factory=list)
+    run: list[ActiveCall] = []
+    look: list[ActiveCall] = []
     """Possible duplicates: the records of their calls are looked up first."""
-    arrive: list[ActiveCall] = field(default_factory=list)
-    absent: list[ActiveCall] = field(default_factory=list)
-    refused: list[tuple[ActiveCall, Failure]] = field(default_factory=list)
-    ended: list[ActiveCall] = field(default_factory=list)
+    arrive: list[ActiveCall] = []
+    absent: list[ActiveCall] = []
+    refused: list[tuple[ActiveCall, Failure]] = []
+    ended: list[ActiveCall] = []
     """They were cancelled, or belong to something cancelled."""
-    duplicates: list[tuple[int, int]] = field(default_factory=list)
+    duplicates: list[tuple[int, int]] = []
     """Deliveries of calls that this worker already holds, and replies: to be acknowledged."""
-    unbound: list[tuple[int, int]] = field(default_factory=list)
+    unbound: list[tuple[int, int]] = []
     """Deliveries of queues that this worker no longer serves: to be returned."""
-
-    def all(self) -> Iterator[ActiveCall]:
-        """Iterate over all calls of the batch."""
-        refused = (item for item, _ in self.refused)
-        return chain(self.run, self.look, self.arrive, self.absent, self.ended, refused)
+    calls: dict[Key, ActiveCall] = {}
+    """All calls of the batch."""
 
 
 class Triage:
@@ -91,7 +88,7 @@ class Triage:
     ) -> TriagedBatch:
         """Sort a batch by what happens to each delivery; `delivered` is the monotonic time of arrival."""
         found = TriagedBatch()
-        placed: dict[Key, ActiveCall] = {}
+        placed = found.calls
         for delivery in batch:
             route = self._routes.get(delivery.queue)
             if isinstance(delivery, Broken):
@@ -116,8 +113,8 @@ class Triage:
 
     def _place(self, item: ActiveCall, delivery: Delivery, found: TriagedBatch) -> None:
         message = delivery.message
-        if failure := _refusal(delivery):
-            found.refused.append((item, failure))
+        if message.hops > MAX_HOPS:
+            found.refused.append((item, _CYCLE))
         elif self._ended.covers(message):
             found.ended.append(item)
         elif is_join(item):
@@ -133,7 +130,9 @@ class Triage:
         if route is None:
             found.unbound.append(broken.tag)
         else:
-            found.refused.append(self._broken(broken, route))
+            item, failure = self._broken(broken, route)
+            found.calls[key_of(item.message)] = item
+            found.refused.append((item, failure))
 
     def _broken(self, broken: Broken, route: Route) -> tuple[ActiveCall, Failure]:
         # The same bytes from the same queue get the same id, so that a redelivery is not a second call.
@@ -166,9 +165,3 @@ def _waits(assignment: Assignment, socket: Socket) -> tuple[str, ...]:
     if not socket.spec.wait_all:
         return ()
     return tuple(plug.name for plug in assignment.inbound if plug.spec.target == socket.name)
-
-
-def _refusal(delivery: Delivery) -> Failure | None:
-    if delivery.message.hops > MAX_HOPS:
-        return Failure(type="cycle", message=f"it passed more than {MAX_HOPS} plugs")
-    return None

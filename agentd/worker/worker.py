@@ -90,7 +90,7 @@ class Worker:
         self._is_crowded = False
         """Whether calls with complete gathers wait while every executor is in a long call."""
         self._tasks: tuple[Task, ...] = ()
-        self._deadline, self._was_told_to_stop = float("inf"), False
+        self._deadline, self._was_told_to_stop = inf, False
         self._next_tick, self._recall_at = 0.0, inf
         self._watcher = AssignmentWatcher(
             control,
@@ -141,7 +141,7 @@ class Worker:
             self._next_tick = min(self._next_tick, self._clock.monotonic() + TICK)
             if key.data is None:
                 self._wakeup.handle_events(key.fd)
-            elif key.fileobj in self._selector.get_map():
+            else:
                 self._executors.handle_events(key.data[0], key.data[1], events)
         self._inbox.run_posted()
         self._proceed()
@@ -155,7 +155,8 @@ class Worker:
         return self._next_work()
 
     def _proceed(self) -> None:
-        self._dispatch()
+        if self._ready:
+            self._dispatch()
         self._recall_at = self._executors.recall()
         self._consumer.send_due_acks()
 
@@ -256,12 +257,14 @@ class Worker:
             self._consumer.nack(found.unbound)
         if found.duplicates:
             self._consumer.ack(found.duplicates)
-        self._in_flight |= {key_of(item.message): item for item in found.all()}
+        self._in_flight |= found.calls
         self._ready.extend(found.run)
         if found.look:
             self._committer.look(found.look)
-        self._join(found)
-        self._refuse(found)
+        if found.arrive:
+            self._join(found)
+        if found.absent or found.refused:
+            self._refuse(found)
         if found.ended:
             self._on_ended([(item, cancelled(item, self._clock)) for item in found.ended])
 
@@ -279,16 +282,14 @@ class Worker:
     def _refuse(self, found: TriagedBatch) -> None:
         for _ in found.refused:
             self._reporter.count(failed=True)
-        if commits := unrun_commits(found.absent, found.refused, self._clock.now()):
-            self._committer.commit(commits)
+        self._committer.commit(unrun_commits(found.absent, found.refused, self._clock.now()))
 
     def _release(self, items: Sequence[ActiveCall]) -> None:
         for item in items:
-            key = key_of(item.message)
-            if self._in_flight.get(key) is item:
+            if self._in_flight.get(key := key_of(item.message)) is item:
                 del self._in_flight[key]
         # Duplicates that arrived since the acknowledgement.
-        if late := [tag for item in items for tag in item.take_tags()]:
+        if late := [tag for item in items if item.tags for tag in item.take_tags()]:
             self._consumer.ack(late)
         if self._ended_runs.unconfirmed:
             self._end_cancelled()
@@ -383,7 +384,7 @@ class Worker:
 
     @property
     def _is_stopping(self) -> bool:
-        return self._deadline < float("inf")
+        return self._deadline < inf
 
     def _is_over(self) -> bool:
         is_due = self._clock.monotonic() >= self._deadline

@@ -13,6 +13,7 @@ from flowctl.errors import InvalidInput
 from flowctl.services.calls import BYTES, JSON, Payload
 
 _REMEDY = "send JSON values or bytes"
+_encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 
 
 def payload(value: object, argument: str = "") -> Payload:
@@ -33,8 +34,7 @@ def payload(value: object, argument: str = "") -> Payload:
     if isinstance(value, bytes | bytearray | memoryview):
         return Payload(body=bytes(value), content_type=BYTES, argument=argument)
     try:
-        text = json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
-        body = text.encode()
+        body = _encode(value).encode()
     except (TypeError, ValueError, RecursionError) as error:
         raise InvalidInput(f"this value cannot be sent: {error}", remedy=_REMEDY) from error
     _refuse_keys(value)

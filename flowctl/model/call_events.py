@@ -112,7 +112,7 @@ def _life(call: Call, traceparent: str, *, is_told: bool) -> Attempt:
         call.id,
         call.run_id,
         call.socket,
-        call.status.value,
+        str(call.status),
         call.attempt,
         call.parent,
         call.plug,

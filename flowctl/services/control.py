@@ -18,7 +18,7 @@ from msgspec import structs
 from flowctl import passwords
 from flowctl.clock import Clock, ClusterClock, SystemClock
 from flowctl.errors import Denied, StateUnavailable
-from flowctl.forking import Lock, ProcessBound
+from flowctl.forking import Lock, ProcessBound, notice
 from flowctl.model.access import Right, Token
 from flowctl.model.ids import new_id
 from flowctl.model.journal import Author
@@ -43,6 +43,9 @@ class LazyBroker(ProcessBound):
 
     def enter(self) -> Broker:
         """Return the broker, opened if this is the first time."""
+        notice()
+        if (opened := self._broker) is not None:
+            return opened
         with self._lock:
             if self._broker is None:
                 self._broker = self._opener()

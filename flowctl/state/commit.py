@@ -53,6 +53,7 @@ COLUMNS = (
     "replays",
 )
 _WITH_INPUT = (*COLUMNS, "input", "input_type")
+_NO_ROWS = Rows((), ())
 _KEPT = {"id", "at"}
 _OPEN = ", ".join(f"'{status}'" for status in CallStatus if status not in TERMINAL)
 
@@ -119,8 +120,8 @@ class CommitRepository(Repository):
             Rows(_WITH_INPUT, rows),
             _results(ordered),
             event_rows(self._told(ordered)),
-            posted(self.database, outgoing),
-            keys(sent),
+            posted(self.database, outgoing) if outgoing else _NO_ROWS,
+            keys(sent) if sent else _NO_ROWS,
         )
         with representable():
             is_new = self.database.driver.record_fresh(self.database.cursor(), groups, canvas)
@@ -138,7 +139,8 @@ class CommitRepository(Repository):
         self, batch: Sequence[Finished], sent: Sequence[Outgoing]
     ) -> tuple[list[Finished], set[CallId]]:
         """Do as `commit` does; return the newly recorded calls, and the calls that won."""
-        forget(self.database, sent)
+        if sent:
+            forget(self.database, sent)
         recorded = {outcome.call.id: outcome for outcome in reversed(batch) if outcome.record}
         won = self._write_calls([recorded[id_] for id_ in sorted(recorded)])
         mine = won | self._written_before(recorded, recorded.keys() - won)
@@ -151,7 +153,8 @@ class CommitRepository(Repository):
         told = [outcome for outcome in kept if outcome.call.id in won]
         write_events(self.database, self._told(told))
         loose = [outcome for outcome in batch if not outcome.record]
-        put(self.database, [(e.call.id, out) for e in (*kept, *loose) for out in e.outgoing])
+        if outgoing := [(e.call.id, out) for e in (*kept, *loose) for out in e.outgoing]:
+            put(self.database, outgoing)
         self._release(kept, loose)
         return told, {CallId(id_) for id_ in mine}
 
@@ -212,13 +215,14 @@ class CommitRepository(Repository):
 
         Values of a failed call are kept with its record, since its dead letter may be retried.
         """
-        calls = [outcome.call for outcome in (*kept, *loose)]
-        ended = [call for call in calls if call.status in TERMINAL]
-        failed = {e.call.id for e in kept if e.call.status is CallStatus.FAILED}
-        ids = {"claim": [call.id for call in calls], "cancel": [call.id for call in ended]}
-        ids["firing"] = [call.id for call in ended if call.id not in failed]
-        for table in non_empty(self.database, list(ids)):
-            delete_keys(self.database, table, "call_id", ids[table])
+        if tables := non_empty(self.database, ("claim", "cancel", "firing")):
+            calls = [outcome.call for outcome in (*kept, *loose)]
+            ended = [call for call in calls if call.status in TERMINAL]
+            failed = {e.call.id for e in kept if e.call.status is CallStatus.FAILED}
+            ids = {"claim": [call.id for call in calls], "cancel": [call.id for call in ended]}
+            ids["firing"] = [call.id for call in ended if call.id not in failed]
+            for table in tables:
+                delete_keys(self.database, table, "call_id", ids[table])
         self._close_unrecorded([outcome.call for outcome in loose])
 
     def _close_unrecorded(self, calls: Sequence[Call]) -> None:

@@ -13,8 +13,8 @@ from __future__ import annotations
 import random
 import threading
 import weakref
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import cache, partial, wraps
 from itertools import count
 from typing import Any, Concatenate, ParamSpec, TypeVar
@@ -112,10 +112,12 @@ class Database(ProcessBound):
         """
         session = self._session()
         deadline = self._timer.monotonic() + time_left(PATIENCE)
-        with self._taken(session):
-            if session.working:
-                return work()
-            return self._persist(session, work, mode, deadline)
+        if not session.lock.acquire(timeout=time_left(4 * PATIENCE)):
+            raise StateUnavailable(f"{self.driver.place}: the connection is busy")
+        try:
+            return work() if session.working else self._persist(session, work, mode, deadline)
+        finally:
+            session.lock.release()
 
     def execute(self, sql: str, params: Sequence[Any] | None = None) -> Any:
         """Execute a statement in the present unit of work and return its cursor."""
@@ -198,15 +200,6 @@ class Database(ProcessBound):
         self._local = threading.local()
         self._sessions: weakref.WeakSet[_Session] = weakref.WeakSet()
         self._shared = _Session(self.driver)
-
-    @contextmanager
-    def _taken(self, session: _Session) -> Iterator[None]:
-        if not session.lock.acquire(timeout=time_left(4 * PATIENCE)):
-            raise StateUnavailable(f"{self.driver.place}: the connection is busy")
-        try:
-            yield
-        finally:
-            session.lock.release()
 
     def _persist(self, session: _Session, work: Callable[[], T], mode: Mode, deadline: float) -> T:
         for attempt in count(1):
@@ -333,13 +326,15 @@ class Database(ProcessBound):
         self._pause.wait(random.uniform(longest / 4, longest))
 
 
-@contextmanager
-def representable() -> Iterator[None]:
-    """Convert errors about unstorable numbers or texts to invalid input."""
-    try:
-        yield
-    except (ValueError, OverflowError) as error:
-        raise InvalidInput(f"the database cannot store this value: {error}") from error
+class representable:  # noqa: N801 - used like a function, as `contextlib.suppress`
+    """Converts errors about unstorable numbers or texts to invalid input."""
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
+        if isinstance(error, (ValueError, OverflowError)):
+            raise InvalidInput(f"the database cannot store this value: {error}") from error
 
 
 class Repository:

@@ -11,8 +11,9 @@ import re
 import socket
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, suppress
 from functools import lru_cache
+from itertools import starmap
 from math import ceil
 from typing import Any
 
@@ -197,14 +198,9 @@ class PostgresDriver(Driver):
         sever(connection.fileno())
         self._watch.leave()
 
-    @contextmanager
-    def at_work(self) -> Iterator[None]:
+    def at_work(self) -> AbstractContextManager[None]:
         """Limit the time of the statements executed inside."""
-        self._watch.begin()
-        try:
-            yield
-        finally:
-            self._watch.end()
+        return self._watch
 
     def begin(self, cursor: Any, mode: Mode) -> str:
         """Begin a transaction with time limits, in one round trip."""
@@ -273,11 +269,8 @@ class PostgresDriver(Driver):
 
     def is_usable(self, connection: Any) -> bool:
         """Return whether the connection is open and outside of a transaction."""
-        from psycopg2.extensions import TRANSACTION_STATUS_IDLE
-
-        return not connection.closed and (
-            connection.get_transaction_status() == TRANSACTION_STATUS_IDLE
-        )
+        idle = self._driver.extensions.TRANSACTION_STATUS_IDLE
+        return not connection.closed and connection.get_transaction_status() == idle
 
     def understand(self, error: Exception) -> DriverError:
         """Classify an error of psycopg2."""
@@ -362,20 +355,18 @@ class PostgresDriver(Driver):
 
 def _document(columns: Sequence[str], rows: Sequence[Any]) -> str:
     """Return rows as one JSON text: quoting each value takes psycopg2 four times as long."""
-    if any(isinstance(value, bytes) for value in rows[0]):
-        rows = [tuple(map(_plain, row)) for row in rows]
-    made = _row_of(tuple(columns))
-    return msgspec.json.encode([made(*row) for row in rows]).decode()
+    if bytes in map(type, rows[0]):
+        rows = [
+            [f"\\x{value.hex()}" if type(value) is bytes else value for value in row]
+            for row in rows
+        ]
+    return msgspec.json.encode(list(starmap(_row_of(tuple(columns)), rows))).decode()
 
 
 @lru_cache
 def _row_of(columns: tuple[str, ...]) -> type[msgspec.Struct]:
     """Return the type used to encode rows to JSON; it is much faster than a dictionary."""
     return msgspec.defstruct("Row", [(name, Any) for name in columns], gc=False)
-
-
-def _plain(value: Any) -> Any:
-    return f"\\x{value.hex()}" if isinstance(value, bytes) else value
 
 
 def _final(code: str, text: str) -> FlowError:

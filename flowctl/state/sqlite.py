@@ -11,6 +11,7 @@ import sqlite3
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
+from functools import lru_cache
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -49,6 +50,8 @@ class _Connection(sqlite3.Connection):
     gate: Gate
     inode = 0
     has_news = False
+    synchronous = ""
+    """Present value of the pragma; empty before it is set."""
     patience = PATIENCE
     """Present lock timeout in seconds."""
 
@@ -164,7 +167,9 @@ class SqliteDriver(Driver):
             cursor.execute("BEGIN")
         else:
             level = "NORMAL" if mode is Mode.LOSSY else self._synchronous
-            cursor.execute(f"PRAGMA synchronous={level}")
+            if level != cursor.connection.synchronous:
+                cursor.execute(f"PRAGMA synchronous={level}")
+                cursor.connection.synchronous = level
             patience = time_left(PATIENCE)
             self._enter(cursor.connection.gate, patience)
             try:
@@ -262,15 +267,13 @@ class SqliteDriver(Driver):
         self, cursor: Any, table: str, columns: Sequence[str], rows: Sequence[Any], rule: str
     ) -> None:
         """Insert rows under a conflict rule."""
-        names, marks = ", ".join(f'"{name}"' for name in columns), ",".join("?" * len(columns))
-        cursor.executemany(f"INSERT INTO {table} ({names}) VALUES ({marks}) {rule}", rows)
+        cursor.executemany(_insert(table, tuple(columns), rule), rows)
 
     def upsert(
         self, cursor: Any, table: str, columns: Sequence[str], rows: Sequence[Any], rule: str
     ) -> list[str]:
         """Insert rows under a conflict rule and return the ids of those that were written."""
-        names, marks = ", ".join(columns), ",".join("?" * len(columns))
-        sql, place = f"INSERT INTO {table} ({names}) VALUES ({marks}) {rule}", columns.index("id")
+        sql, place = _insert(table, tuple(columns), rule), columns.index("id")
         return [row[place] for row in rows if cursor.execute(sql, row).rowcount]
 
     def delete(self, cursor: Any, table: str, columns: Sequence[str], keys: Sequence[Any]) -> None:
@@ -294,6 +297,12 @@ class SqliteDriver(Driver):
         """Return one line that describes this database."""
         (word,) = cursor.execute("PRAGMA quick_check(1)").fetchone()
         return f"SQLite {sqlite3.sqlite_version} at {self.path}: {word}"
+
+
+@lru_cache
+def _insert(table: str, columns: tuple[str, ...], rule: str) -> str:
+    names, marks = ", ".join(f'"{name}"' for name in columns), ",".join("?" * len(columns))
+    return f"INSERT INTO {table} ({names}) VALUES ({marks}) {rule}"
 
 
 def _final(code: int, error: Exception, text: str) -> FlowError:

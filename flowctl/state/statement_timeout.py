@@ -50,11 +50,11 @@ class StatementTimeout:
         if line is not None:
             line.close()
 
-    def begin(self) -> None:
+    def __enter__(self) -> None:
         """Start the timeout of a unit of work."""
         self._until = self._clock.monotonic() + time_left(LIMIT)
 
-    def end(self) -> None:
+    def __exit__(self, *_error: object) -> None:
         """End the timeout."""
         self._until = inf
 

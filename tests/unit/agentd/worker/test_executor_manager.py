@@ -130,7 +130,7 @@ def test_only_calls_of_next_to_nothing_share_an_executor_while_another_is_free(
     tmp_path: Path, mean: float, shares: list[int]
 ) -> None:
     stand = Stand(tmp_path, executors=2)
-    stand.crew.pace = MeanDuration(mean=mean, seen=50)
+    stand.crew.set_pace(MeanDuration(mean=mean, seen=50))
     for number in range(1, 6):
         stand.crew.take(call(number))
     found = sorted((len(executor.calls) for executor in stand.crew.pool), reverse=True)

@@ -68,7 +68,7 @@ class Broker:
 
 
 def pool(*, busy: int) -> Any:
-    return SimpleNamespace(busy=lambda: busy, serving=lambda: ["one executor"])
+    return SimpleNamespace(working=lambda: [None] * busy, serving=lambda: ["one executor"])
 
 
 def came_back(times: int) -> ActiveCall:

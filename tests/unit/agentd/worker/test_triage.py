@@ -58,7 +58,7 @@ def test_what_may_have_run_before_is_looked_up() -> None:
 
 def test_the_same_call_twice_in_one_batch_runs_once() -> None:
     found = intake().sort([delivery(1), delivery(2, call_id="c1")], {})
-    assert [i.tags for i in found.all()] == [[(1, 1)]]
+    assert [i.tags for i in found.calls.values()] == [[(1, 1)]]
     assert found.duplicates == [(1, 2)]
 
 
@@ -70,9 +70,9 @@ def test_with_accounts_a_reply_is_no_call() -> None:
     assert sent.queue == asked.queue
     received = from_properties(to_properties(sent.message), sent.message.body)
     batch = [msgspec.structs.replace(asked, message=received)]
-    assert len(list(intake().sort(batch, {}).all())) == 1  # as in clusters without accounts
+    assert len(intake().sort(batch, {}).calls) == 1  # as in clusters without accounts
     found = intake(has_accounts=True).sort(batch, {})
-    assert not list(found.all())
+    assert not found.calls
     assert found.duplicates == [(1, 3)]
 
 
@@ -80,7 +80,7 @@ def test_a_duplicate_of_a_call_in_flight_is_acknowledged_and_its_sender_answered
     held = item(route())
     again = delivery(9, call_id="c1", keyed=True, reply_to="somebody")
     found = intake().sort([again], {("c1", 1): held})
-    assert not list(found.all())
+    assert not found.calls
     assert found.duplicates == [(1, 9)]
     assert held.take_tags() == [(1, 1)]
     assert held.joined == (again.message,)
@@ -101,7 +101,7 @@ def test_what_may_be_a_duplicate_is_looked_up() -> None:
 def test_a_call_in_flight_gets_the_tag_of_the_new_connection() -> None:
     held = item(route())
     back = msgspec.structs.replace(delivery(4, call_id="c1", redelivered=True), tag=(2, 4))
-    assert not list(intake().sort([back], {("c1", 1): held}).all())
+    assert not intake().sort([back], {("c1", 1): held}).calls
     assert held.tags == [(2, 4)]
 
 
@@ -153,5 +153,5 @@ def test_what_belongs_to_an_ended_run_or_canvas_is_dropped() -> None:
 def test_what_comes_from_a_queue_that_was_just_unbound_goes_back() -> None:
     broken = Broken(tag=(1, 1), queue="shop.gone.rows", body=b"\xff", reason="no JSON")
     found = intake().sort([broken, delivery(2, queue="shop.gone.rows")], {})
-    assert not list(found.all())
+    assert not found.calls
     assert found.unbound == [(1, 1), (1, 2)]

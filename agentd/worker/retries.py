@@ -1,0 +1,34 @@
+"""Decides whether and when a failed call runs again. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from agentd.worker.exceptions import classes_of, is_covered
+from flowctl.model.flow import Processor
+from flowctl.model.messages import Failure, Message
+from flowctl.planning.backoff import retry_delay
+
+CRASH_ATTEMPTS = 3
+"""Number of times that a call may crash its executor before it fails."""
+_FINAL = frozenset({"malformed", "schema", "rejected"})
+"""Failures that another attempt would repeat."""
+_CRASHES = frozenset({"killed", "memory"})
+
+
+def next_attempt(
+    processor: Processor,
+    message: Message,
+    failure: Failure,
+    classes: Sequence[str],
+    jitter: float,
+) -> float | None:
+    """Return the seconds until the next attempt, or None where there is none."""
+    rule = processor.spec.retry
+    if failure.type in _CRASHES and message.attempt < CRASH_ATTEMPTS:
+        return 0.0
+    if message.attempt > rule.max or failure.type in _FINAL:
+        return None
+    if rule.on and not is_covered(failure.type, classes or classes_of(failure.type), rule.on):
+        return None
+    return retry_delay(rule.backoff, rule.cap, message.attempt, jitter)
