@@ -46,7 +46,10 @@ ORPHAN_AFTER = _TIMEOUTS.orphan_after
 
 
 class AssignmentWatcher:
-    """Reports changes of the assignment to the worker, after its queues were declared."""
+    """Reports changes of the assignment to the worker, after its queues were declared.
+
+    `prepare` gets the first assignment before that, so that the code is loaded meanwhile.
+    """
 
     def __init__(
         self,
@@ -57,10 +60,11 @@ class AssignmentWatcher:
         trouble: Callable[[str], None],
         *,
         is_notified: bool = False,
+        prepare: Callable[[Assignment], None] | None = None,
     ) -> None:
         self._control = control
         self._identity = identity
-        self._assign = assign
+        self._assign, self._prepare = assign, prepare
         self._drop = drop
         self._dropped = 0
         self._recalled = control.clock.monotonic() - random.uniform(0, RECALL_INTERVAL)
@@ -108,9 +112,11 @@ class AssignmentWatcher:
             log.warning("no heartbeat of the agent for %.0f s", ORPHAN_AFTER)
             self._assign(None)
         try:
+            self._prepare_once()
             self._renew()
             self._confirm()  # before the first read of cancellations: see `flowctl.state.confirmations`
             self._follow()
+            self._save_tasks()
         except Unavailable as error:
             self._report(str(error))
         except FlowError as error:
@@ -154,14 +160,34 @@ class AssignmentWatcher:
         """Record the functions that the executors found."""
         self._tasks = tasks
 
+    def _save_tasks(self) -> None:
+        if self._tasks is not None and self._last is not None:
+            tasks, processor = self._tasks, self._last.processor.name
+            self._control.store.flows.save_tasks(self._identity.network, processor, tasks)
+            if self._tasks is tasks:  # else executors have reported others meanwhile
+                self._tasks = None
+
+    def _prepare_once(self) -> None:
+        if self._prepare is None:
+            return
+        if (assignment := self._read()) is not None:
+            self._prepare(assignment)
+            if assignment.processor.spec.idle_after:  # a sender may be waiting already
+                self._control.broker.prepare_replies()
+        self._prepare = None
+
+    def _read(self) -> Assignment | None:
+        mine = self._identity
+        found = self._control.store.fleet.assignment(mine.deployment, mine.network)
+        return found and hide_gpus(found, self._control, mine)
+
     def _follow(self) -> None:
         now = self._control.clock.monotonic()
         revision = self._control.store.revision()
         is_quiet = revision == self._revision and now - self._listed < _REREAD_INTERVAL
-        if is_quiet and self._tasks is None and not self._backups.is_pending:
+        if is_quiet and not self._backups.is_pending:
             return
-        mine = self._identity
-        assignment = self._control.store.fleet.assignment(mine.deployment, mine.network)
+        assignment = self._read()
         self._backups.answer(assignment)
         self._follow_ends()  # first: new queues are missing while no scheduler declares them
         if assignment is not None and (needed := needed_queues(assignment)) != self._declared:
@@ -171,12 +197,6 @@ class AssignmentWatcher:
                     other,
                 )
             self._declared = needed
-        if self._tasks is not None and assignment is not None:
-            processor = assignment.processor.name
-            self._control.store.flows.save_tasks(mine.network, processor, self._tasks)
-            self._tasks = None
-        if assignment is not None:
-            assignment = hide_gpus(assignment, self._control, mine)
         if assignment != self._last or self._revision < 0:
             self._assign(assignment)
         if assignment and (self._last is None or assignment.outbound != self._last.outbound):

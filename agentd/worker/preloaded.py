@@ -43,7 +43,7 @@ def serve() -> None:
 
     hide()
     _show_arguments([sys.executable, "-m", "agentd.worker.preloaded"])  # without the padding
-    _import_lazy_modules()
+    _do_first_uses()
     gc.collect()
     gc.freeze()  # a collection would copy the pages that workers share
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # workers that have ended need no parent
@@ -66,17 +66,23 @@ def serve() -> None:
         os._exit(0)
 
 
-def _import_lazy_modules() -> None:
-    """Import what a worker imports at the first use, for its database and its broker."""
+def _do_first_uses() -> None:
+    """Import the modules and analyse the types that a worker needs at its first call."""
+    from agentd.worker.identity import Identity
     from flowctl.services.control import open_control
     from flowctl.settings import load
+    from flowctl.state import schema
 
     settings = load()
     with open_control(settings) as control:
-        for repository in ("accounts", "fleet", "flows", "traffic"):
+        for repository in ("accounts", "events", "fleet", "flows", "held_requests", "traffic"):
             getattr(control.store, repository)
     kind = "embedded" if settings.broker.startswith("embedded:") else "rabbit"
-    import_module(f"flowctl.broker.{kind}.broker")
+    for name in ("broker.connect", f"broker.{kind}.broker", "services.requested_queues"):
+        import_module(f"flowctl.{name}")
+    import_module("encodings.idna")  # for the names of hosts
+    decoding.json_decoder(Identity)
+    schema.prepare_decoders()
 
 
 def _become_worker(request: Request) -> None:

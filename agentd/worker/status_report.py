@@ -37,6 +37,8 @@ class WorkerSnapshot:
     at: float
     waits_for_gpus: bool = False
     """Whether executors cannot start until others have released their GPUs."""
+    is_assigned: bool = True
+    """Whether it consumes its queues; executors start before that."""
 
 
 def snapshot(
@@ -50,6 +52,7 @@ def snapshot(
         is_draining=is_draining,
         is_paused=is_paused(assignment),
         waits_for_gpus=pool.is_waiting,
+        is_assigned=assignment is not None,
         generation=assignment.processor.generation if assignment else 0,
         restarts=assignment.processor.restarts if assignment else 0,
         at=now,
@@ -168,7 +171,7 @@ class StatusReporter:
             return WorkerStatus.UNREACHABLE
         if view.is_paused:
             return WorkerStatus.PAUSED
-        return WorkerStatus.RUNNING if view.serving else WorkerStatus.STARTING
+        return WorkerStatus.RUNNING if view.serving and view.is_assigned else WorkerStatus.STARTING
 
 
 def _visible(status: WorkerReport) -> tuple[object, ...]:

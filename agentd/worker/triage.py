@@ -8,16 +8,19 @@ from collections.abc import Callable, Mapping, Sequence
 from msgspec import Struct
 
 from agentd.worker.active_call import ActiveCall, active_call_of
+from agentd.worker.assignment_watcher import arguments_of
 from agentd.worker.builtin_processors import call_extras
 from agentd.worker.cancellations import Cancellations
 from agentd.worker.identity import Identity
-from agentd.worker.joins import is_join
+from agentd.worker.joins import arrival, is_join
 from agentd.worker.routing import ABSENT, MAX_HOPS, Route
 from flowctl.broker.base import Broken, Delivery
 from flowctl.broker.replies import is_reply
 from flowctl.clock import Clock
-from flowctl.model.flow import Plug, Socket
+from flowctl.errors import Malformed
+from flowctl.model.flow import Plug, Socket, Task
 from flowctl.model.ids import CallId, RunId, derived_id
+from flowctl.model.joining import Arrival
 from flowctl.model.messages import Failure, Message
 from flowctl.model.placement import Assignment
 
@@ -49,6 +52,17 @@ class TriagedBatch(Struct):
     """Deliveries of queues that this worker no longer serves: to be returned."""
     calls: dict[Key, ActiveCall] = {}
     """All calls of the batch."""
+
+    def arrivals(self, tasks: tuple[Task, ...]) -> list[tuple[ActiveCall, Arrival]]:
+        """Return the values for joins; those that do not fit the tasks are added to `refused`."""
+        found = []
+        for item in self.arrive:
+            arguments = arguments_of(tasks, item.route.socket.spec.task)
+            try:
+                found.append((item, arrival(item, arguments)))
+            except Malformed as error:
+                self.refused.append((item, Failure(type="malformed", message=str(error))))
+        return found
 
 
 class Triage:

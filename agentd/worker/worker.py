@@ -28,7 +28,7 @@ from agentd.worker.handover import Handover
 from agentd.worker.identity import Identity
 from agentd.worker.idle_timer import IdleTimer
 from agentd.worker.inbox import Inbox
-from agentd.worker.joins import arrival, is_gathered
+from agentd.worker.joins import is_gathered
 from agentd.worker.loaded_files import LoadedCode
 from agentd.worker.long_calls import LongCalls
 from agentd.worker.outcomes import cancelled
@@ -39,10 +39,8 @@ from agentd.worker.triage import Key, Triage, TriagedBatch, key_of
 from agentd.worker.wakeup import Wakeup
 from agentd.worker_timeouts import current
 from flowctl.broker.base import Broken, Delivery
-from flowctl.errors import Malformed
 from flowctl.model.canvas import BOUND
 from flowctl.model.flow import Task
-from flowctl.model.messages import Failure
 from flowctl.model.placement import Assignment
 from flowctl.services.control import Control
 
@@ -57,8 +55,7 @@ class Worker:
     """Holds the calls of this worker; only `stop` may be used by other threads."""
 
     def __init__(self, control: Control, identity: Identity) -> None:
-        self._clock = control.clock
-        self._identity = identity
+        self._clock, self._identity = control.clock, identity
         self._selector = selectors.DefaultSelector()
         self._wakeup = Wakeup(self._selector, identity.wakeup_pipe, lambda: self._committer.wake())
         self._inbox = Inbox(self._wakeup.ring, self._after_other_thread)
@@ -78,6 +75,8 @@ class Worker:
         """All calls that were delivered and are not acknowledged yet."""
         self._rate = TokenBucket(None)
         self._assignment: Assignment | None = None
+        self._setup: Assignment | None = None
+        """The assignment with which executors start; the first one is known before it applies."""
         self._consumer = Consumer(
             control.broker,
             identity.worker,
@@ -86,12 +85,11 @@ class Worker:
             on_state=lambda up, why: post(lambda: self._set_broker_state(up, why)),
         )
         self._handover = Handover(control, self._consumer, self._in_flight.values())
-        self._prefetch = 0
         self._is_crowded = False
         """Whether calls with complete gathers wait while every executor is in a long call."""
         self._tasks: tuple[Task, ...] = ()
         self._deadline, self._was_told_to_stop = inf, False
-        self._next_tick, self._recall_at = 0.0, inf
+        self._next_tick, self._recall_at, self._prefetch = 0.0, inf, 0
         self._watcher = AssignmentWatcher(
             control,
             identity,
@@ -99,6 +97,7 @@ class Worker:
             drop=lambda *found: post(partial(self._drop, *found)),
             trouble=lambda why: post(lambda: self._set_error("follower", why)),
             is_notified=self._wakeup.is_connected,
+            prepare=lambda assignment: post(lambda: self._set_up_executors(assignment)),
         )
         self._idle = IdleTimer(control.clock, has_agent=lambda: self._watcher.may_end)
         self._committer = Committer(
@@ -205,8 +204,7 @@ class Worker:
     # Assignment
 
     def _assign(self, assignment: Assignment | None) -> None:
-        """Apply the assignment; executors restart only if their setup changed."""
-        before, self._assignment = self._assignment, assignment
+        self._assignment = assignment
         if assignment is None:
             log.info("the deployment was deleted")
             self._stop_within(DRAIN_SECONDS)  # no `stop`: that of its agent would be the second
@@ -216,12 +214,17 @@ class Worker:
         if (limits := (assignment.processor.spec.rate, assignment.workers)) != self._rate.limits:
             self._rate = TokenBucket(*limits)
             self._give_back()  # there may be more calls than the new rate lets start soon
+        gathers = {plug.queue for plug in assignment.inbound if plug.spec.gather}
+        self._consumer.consume(self._triage.queues(), gathers)
+        self._set_up_executors(assignment)
+
+    def _set_up_executors(self, assignment: Assignment) -> None:
+        """Start the executors of an assignment; those that run are replaced only if their setup changed."""
+        before, self._setup = self._setup, assignment
         if before is None or needs_new_executors(before, assignment, self._identity):
             self._reporter.executor_generation = assignment.processor.generation
             self._executors.pool.replace_all()
         self._executors.pool.size = assignment.deployment.cpus
-        gathers = {plug.queue for plug in assignment.inbound if plug.spec.gather}
-        self._consumer.consume(self._triage.queues(), gathers)
         self._tick()
 
     def _drop(self, ended: Sequence[str], position: int, is_all: bool) -> None:
@@ -241,9 +244,9 @@ class Worker:
             self._committer.wake()
 
     def _make_executor(self, number: int, now: float) -> Executor | None:
-        assert self._assignment is not None  # the pool starts none before the first assignment
-        self._code.starting(number, self._assignment)
-        return make_executor(self._assignment, self._identity, number, now)
+        assert self._setup is not None  # the pool starts none before the first assignment
+        self._code.starting(number, self._setup)
+        return make_executor(self._setup, self._identity, number, now)
 
     def _timeout(self) -> float:
         return self._assignment.processor.spec.timeout if self._assignment else 0.0
@@ -261,23 +264,12 @@ class Worker:
         self._ready.extend(found.run)
         if found.look:
             self._committer.look(found.look)
-        if found.arrive:
-            self._join(found)
+        if found.arrive and (arrivals := found.arrivals(self._tasks)):
+            self._committer.arrive(arrivals)
         if found.absent or found.refused:
             self._refuse(found)
         if found.ended:
             self._on_ended([(item, cancelled(item, self._clock)) for item in found.ended])
-
-    def _join(self, found: TriagedBatch) -> None:
-        arrivals = []
-        for item in found.arrive:
-            arguments = arguments_of(self._tasks, item.route.socket.spec.task)
-            try:
-                arrivals.append((item, arrival(item, arguments)))
-            except Malformed as error:
-                found.refused.append((item, Failure(type="malformed", message=str(error))))
-        if arrivals:
-            self._committer.arrive(arrivals)
 
     def _refuse(self, found: TriagedBatch) -> None:
         for _ in found.refused:
@@ -312,7 +304,7 @@ class Worker:
     def _on_ready(self, head: dict[str, Any]) -> None:
         self._reporter.blame("")
         self._code.ready()
-        if (tasks := tasks_of(head, self._assignment)) != self._tasks:
+        if (tasks := tasks_of(head, self._setup)) != self._tasks:
             self._tasks = tasks
             self._watcher.show_tasks(tasks)
             self._committer.wake()

@@ -167,6 +167,10 @@ class Broker(Protocol):
         """
         ...
 
+    def prepare_replies(self) -> None:
+        """Start to connect for `tell`, which otherwise does so at its first use."""
+        ...
+
     def tell(self, answers: Sequence[Outgoing]) -> None:
         """Send replies to their addresses without waiting; undeliverable ones are dropped."""
         ...

@@ -110,6 +110,12 @@ class JsonColumn(TextField):
         self._type = type_
         self._decode: Callable[[str], Any] | None = None
 
+    def decoder(self) -> Callable[[str], Any]:
+        """Return the function that decodes values; to make it takes up to some milliseconds."""
+        if self._decode is None:
+            self._decode = decoding.json_decoder(self._type).decode
+        return self._decode
+
     def db_value(self, value: Any) -> Any:
         """Return the stored value."""
         return value if value is None or isinstance(value, str) else encode(value)
@@ -118,10 +124,8 @@ class JsonColumn(TextField):
         """Return the value."""
         if value is None:
             return None
-        if self._decode is None:
-            self._decode = decoding.json_decoder(self._type).decode
         try:
-            return self._decode(value)
+            return (self._decode or self.decoder())(value)
         except msgspec.MsgspecError as error:
             raise Misconfigured(
                 f"the database contains a {self.name} that this version of flowctl cannot read: {error}",

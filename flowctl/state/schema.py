@@ -19,7 +19,7 @@ import msgspec
 from flowctl.errors import SchemaMismatch
 from flowctl.state import canvas_tables, tables, traffic_tables
 from flowctl.state.database import Repository, reading, snapshot, telemetry_writing, writing
-from flowctl.state.fields import micros
+from flowctl.state.fields import JsonColumn, micros
 from flowctl.state.tables import Table, table_name
 
 _FILE = re.compile(r"(\d{4})_\w+\.sql")
@@ -46,6 +46,14 @@ def migrations() -> tuple[tuple[int, str], ...]:
 def wanted() -> int:
     """Return the schema version that this program requires."""
     return migrations()[-1][0]
+
+
+def prepare_decoders() -> None:
+    """Make the decoders of all JSON columns now instead of at their first use."""
+    for table in ALL:
+        for column in vars(table).values():
+            if isinstance(field := getattr(column, "field", None), JsonColumn):
+                field.decoder()
 
 
 def needs(name: str) -> int:

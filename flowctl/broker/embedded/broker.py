@@ -121,6 +121,9 @@ class EmbeddedBroker:
         """Return the value for `reply_to` in messages that others send."""
         return self._listener.address if self._listener else ""
 
+    def prepare_replies(self) -> None:
+        """Do nothing: replies need no connection."""
+
     def tell(self, answers: Sequence[Outgoing]) -> None:
         """Send replies to their addresses; those that cannot be delivered at once are lost."""
         self._speaker.tell(answers)

@@ -179,6 +179,10 @@ class RabbitBroker:
                 )
         return self._publisher.reply_address
 
+    def prepare_replies(self) -> None:
+        """Start to open the connection for replies."""
+        self._loop.call(self._publish_link.open)
+
     def tell(self, answers: Sequence[Outgoing]) -> None:
         """Send replies to their addresses without waiting; undeliverable ones are lost."""
         if answers and not self._closed.is_set():
