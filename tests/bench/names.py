@@ -13,6 +13,7 @@ DBOS = "DBOS, Postgres"
 TASKIQ = "taskiq, results in Redis"
 HUEY = "Huey, Redis"
 DASK = "Dask, in memory"
+RAY = "Ray, in memory"
 
 _FLOWCTL = "queue, result and outputs on disk before a message is acknowledged; one result per call"
 _CELERY = "quorum queue, confirms, late acknowledgement"
@@ -28,4 +29,5 @@ GUARANTEES = {
     TASKIQ: "quorum queue, confirms, acknowledged when the result is saved; results in memory",
     HUEY: "queue and results in memory; a call is lost if its process is killed",
     DASK: "calls and results in memory; calls of a lost worker run again, but nothing survives the scheduler",
+    RAY: "calls and results in memory; calls of a lost worker run again, but nothing survives their sender",
 }

@@ -21,11 +21,13 @@ from tests.bench.names import (
     GUARANTEES,
     HUEY,
     OURS,
+    RAY,
     TASKIQ,
 )
 
 RACERS = (
     OURS, EMBEDDED, CELERY, CAREFUL_CELERY, CELERY_REDIS, DRAMATIQ, BARE_DRAMATIQ, DBOS, TASKIQ, HUEY, DASK,
+    RAY,
 )  # fmt: skip
 LAP = (
     ("calls/s, 1 process", "one"), ("calls/s, 2 processes", "two"), ("two-stage flows/s", "flows"),
@@ -177,6 +179,11 @@ def alone(figures: Figures) -> str:
         ("commit in Postgres, 99th percentile, ms", "one commit/p99"),
         ("confirm of a quorum queue, median, ms", "one confirm/p50"),
         ("confirm of a quorum queue, 99th percentile, ms", "one confirm/p99"),
+        (
+            "round trip to a program that only receives, records and replies, median, ms",
+            "bare trip/p50",
+        ),
+        ("the same, 99th percentile, ms", "bare trip/p99"),
         ("messages/s sent from Python", "sends, Python"),
         ("messages/s sent by `flowctl send --each`", "sends, shell"),
         ("calls/s that compute for 5 ms, one executor", "5 ms of cpu, 1"),

@@ -27,12 +27,13 @@ from tests.bench.names import (
     EMBEDDED,
     HUEY,
     OURS,
+    RAY,
     TASKIQ,
 )
 from tests.bench.options import Options
 from tests.bench.race.flow import WORKERS, FlowSystem
 from tests.bench.race.marks import Marks, Nap, idle, makespan
-from tests.bench.race.peers import PACKAGES, MemoryPeer, Peer, python
+from tests.bench.race.peers import OFFLINE, PACKAGES, MemoryPeer, Peer, python
 from tests.cluster import Cluster
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
@@ -146,6 +147,7 @@ def _peers(home: Path, rabbit: RabbitServer, postgres: PostgresServer, redis: st
         peer(TASKIQ, "taskiq", redis, 600, "taskiq"),
         peer(HUEY, "huey", redis, 1000, "huey"),
         MemoryPeer(DASK, "dask", "", "memory", Marks(home / "dask"), 1000),
+        MemoryPeer(RAY, "ray", "", "memory", Marks(home / "ray"), 2000, wrapper=OFFLINE),
     ]
 
 
@@ -188,6 +190,8 @@ def trips(course: Course) -> None:
     """The round trip of one call to an idle worker."""
     for name, system in course.ours.items():
         turn(course, name, ["one"], {"": partial(_percentiles, system.trips)})
+        if name == OURS:
+            course.notes.take(f"{name}/bare trip", partial(_percentiles, system.bare_trips))
     for name, peer in course.peers.items():
         if peer.has_results and name != CAREFUL_CELERY:
             course.notes.take(name, partial(_percentiles, peer.trips))
@@ -256,9 +260,9 @@ def canvases(course: Course) -> None:
         "wide": partial(course.servers.wide, WIDE), "deep": partial(course.servers.deep, DEEP)
     }  # fmt: skip
     turn(course, OURS, ["steps"], acts)
-    for peer in course.those(CELERY, CELERY_REDIS, DBOS, HUEY, DASK):
+    for peer in course.those(CELERY, CELERY_REDIS, DBOS, HUEY, DASK, RAY):
         course.notes.take(f"{peer.name}/wide", partial(peer.timed, "wide", WIDE))
-    for peer in course.those(CELERY, CELERY_REDIS, DBOS, TASKIQ, HUEY, DASK):
+    for peer in course.those(CELERY, CELERY_REDIS, DBOS, TASKIQ, HUEY, DASK, RAY):
         course.notes.take(f"{peer.name}/deep", partial(peer.timed, "deep", DEEP))
 
 

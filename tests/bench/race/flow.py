@@ -112,6 +112,11 @@ class FlowSystem:
         self.publish(queue, [b"1"] * count)
         return bare.rate(settings.broker, settings.state, queue, count)
 
+    def bare_trips(self, count: int) -> list[float]:
+        """Return the seconds of single calls to a program that only receives, records and replies."""
+        settings = self.control.settings
+        return bare.trips(settings.broker, settings.state, f"{NETWORK}.sent.bare", count + 10)[10:]
+
     def flows(self, count: int) -> float:
         """Return two-stage flows a second of one worker, each proved to have run both stages."""
         bodies = [str(number).encode() for number in range(count)]

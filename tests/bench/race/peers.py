@@ -28,9 +28,14 @@ PACKAGES = {
     ),
     "huey": ("huey==3.5.*", "redis==8.*"),
     "dask": ("distributed==2026.11.*",),
+    "ray": ("ray==2.61.*",),
 }
 """What each program needs; the first package is the system itself."""
 PATIENCE = 300.0
+OFFLINE = (
+    "unshare", "--map-root-user", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "offline",
+)  # fmt: skip
+"""Runs a command in a network namespace that has only a loopback interface."""
 
 
 def python(program: str) -> Path:
@@ -52,6 +57,8 @@ class Peer:
     """About how many calls a second it takes: a run is made as long as wanted."""
     prefetch: int = 4
     """How many messages Celery reserves for each process; four is its own default."""
+    wrapper: tuple[str, ...] = ()
+    """The command that runs the program which sends calls."""
 
     @property
     def has_results(self) -> bool:
@@ -119,7 +126,7 @@ class Peer:
 
     def _run(self, *words: str) -> str:
         done = subprocess.run(
-            [python(self.program), *words],
+            [*self.wrapper, python(self.program), *words],
             cwd=HERE, env=self._env(), capture_output=True, text=True, timeout=PATIENCE, check=False,
         )  # fmt: skip
         assert done.returncode == 0, f"{self.name} {words}\n{done.stderr[-2000:]}"
