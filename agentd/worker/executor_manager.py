@@ -14,6 +14,7 @@ from operator import attrgetter
 from typing import Any
 
 from agentd.worker.active_call import ActiveCall
+from agentd.worker.batches import Commit
 from agentd.worker.executors import Executor, Phase
 from agentd.worker.frames import Frame, Kind
 from agentd.worker.launch import reap_orphans
@@ -26,7 +27,7 @@ from agentd.worker.outcomes import (
     too_many_outputs,
 )
 from agentd.worker.pool import Pool
-from agentd.worker.prefetch import LONG, MeanDuration, ahead, linger, packed, window
+from agentd.worker.prefetch import LONG, MeanDuration, ahead, linger, packed, steady, window
 from agentd.worker.routing import CallEnd
 from flowctl.clock import Clock
 from flowctl.errors import FlowError, Malformed
@@ -36,7 +37,7 @@ log = logging.getLogger(__name__)
 
 RECALL_AFTER = 0.05
 """Seconds that a call may run before the calls queued behind it are recalled."""
-_is_awaited = attrgetter("is_awaited")
+_is_awaited, _sends = attrgetter("item.is_awaited"), attrgetter("finished.outgoing")
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +70,7 @@ class ExecutorManager:
         self._callbacks = callbacks
         self._clock = clock
         self._closing = False
+        self._window = 0
 
     def set_pace(self, pace: MeanDuration) -> None:
         """Set the duration of calls, which decides how many an executor is given."""
@@ -104,15 +106,18 @@ class ExecutorManager:
     def window(self) -> int:
         """Return how many deliveries to hold for the executors, including running calls."""
         serving = self.pool.serving()
-        return window(self.pace, len(serving), stuck=self._are_stuck(serving))
+        wanted = window(self.pace, len(serving), stuck=self._are_stuck(serving))
+        are_short = wanted > 2 * len(serving)  # for longer calls, each delivery matters
+        self._window = steady(self._window, wanted) if are_short else wanted
+        return self._window
 
-    def linger(self, ended: Sequence[ActiveCall], ready: Collection[ActiveCall]) -> float:
+    def linger(self, ended: Sequence[Commit], ready: Collection[ActiveCall]) -> float:
         """Return how long outcomes may wait for others: 0 if an executor is idle."""
         if any(map(_is_awaited, ended)):
             return 0.0
         serving = self.pool.serving()
         is_idle = sum(not executor.calls for executor in serving) > len(ready)
-        return 0.0 if is_idle else linger(self.pace, len(serving))
+        return 0.0 if is_idle else linger(self.pace, len(serving), sends=any(map(_sends, ended)))
 
     def handle_events(self, executor: Executor, stream: str | None, events: int) -> None:
         """Handle selector events of an executor: its socket, or an output pipe."""

@@ -19,6 +19,8 @@ COMMIT_BATCH = 16
 """Number of outcomes to collect before a commit, if no sender waits for them."""
 MAX_LINGER = 0.04
 """Maximum seconds that an outcome waits for others."""
+LAST_BATCH, LAST_LINGER = 256, 0.7 * HELD_SECONDS
+"""The same for outcomes that send nothing. The rest of the held calls run during the commit."""
 SHORT = 0.0001
 """Duration below which a call costs less than waking another process."""
 MAX_PREFETCH = 1024
@@ -26,6 +28,8 @@ MAX_AHEAD = 64
 _MEASURED = 8
 """Number of calls before the mean is used."""
 _WEIGHT = 0.05
+_TOLERATED = 10
+"""A prefetch is kept until the wanted one differs by more than this fraction of it."""
 
 
 @dataclass(slots=True)
@@ -86,15 +90,29 @@ def packed(pace: MeanDuration) -> int:
     return ahead(pace) if pace.known and pace.mean < SHORT else 0
 
 
-def linger(pace: MeanDuration, executors: int) -> float:
+def linger(pace: MeanDuration, executors: int, *, sends: bool = True) -> float:
     """Return how long outcomes may wait for others while all executors are busy.
+
+    Unless one of them `sends` a message, no other call waits for their commit.
 
     >>> linger(MeanDuration(mean=0.001, seen=50), executors=2)
     0.008
     >>> linger(MeanDuration(mean=2.0, seen=50), executors=2)
     0.04
+    >>> linger(MeanDuration(mean=0.0005, seen=50), executors=2, sends=False)
+    0.064
     """
-    return min(MAX_LINGER, COMMIT_BATCH * pace.mean / max(1, executors)) if pace.known else 0.0
+    batch, longest = (COMMIT_BATCH, MAX_LINGER) if sends else (LAST_BATCH, LAST_LINGER)
+    return min(longest, batch * pace.mean / max(1, executors)) if pace.known else 0.0
+
+
+def steady(present: int, wanted: int) -> int:
+    """Return the prefetch to use: each change makes RabbitMQ start or cancel a consumer.
+
+    >>> steady(40, 38), steady(40, 44), steady(40, 30), steady(5, 4), steady(5, 0)
+    (40, 40, 30, 4, 0)
+    """
+    return present if abs(wanted - present) <= present // _TOLERATED else wanted
 
 
 def _fitting(pace: MeanDuration, seconds: float) -> int:

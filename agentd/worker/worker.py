@@ -292,8 +292,7 @@ class Worker:
         for _, outcome in ended:
             self._reporter.count(failed=outcome.failure is not None)
         commits = [commit_of(item, outcome) for item, outcome in ended]
-        linger = self._executors.linger([item for item, _ in ended], self._ready)
-        self._committer.commit(commits, linger)
+        self._committer.commit(commits, self._executors.linger(commits, self._ready))
         # Calls turned out to be shorter than assumed
         if 2 * self._prefetch < self._executors.window():
             self._set_prefetch()
