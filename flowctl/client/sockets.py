@@ -66,7 +66,7 @@ class Socket(PatternPart):
             InvalidInput: the value cannot be converted to JSON.
         """
         with within(timeout):
-            return self._send_awaited(value, named, key).result(timeout)
+            return self._send_awaited(value, named, key, will_wait=True).result(timeout)
 
     async def acall(
         self,
@@ -87,9 +87,13 @@ class Socket(PatternPart):
             handle = await asyncio.to_thread(self._send_awaited, value, named, key)
             return await handle.aresult(timeout)
 
-    def _send_awaited(self, value: object, named: dict[str, object], key: str) -> Handle:
+    def _send_awaited(
+        self, value: object, named: dict[str, object], key: str, *, will_wait: bool = False
+    ) -> Handle:
         record = self._find(is_awaited=True)
-        pending = self._session.requester.send(record, _payloads(value, named), key=key)
+        pending = self._session.requester.send(
+            record, _payloads(value, named), key=key, will_wait=will_wait
+        )
         return Handle(self._session, pending, record)
 
     def send(

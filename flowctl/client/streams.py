@@ -13,7 +13,7 @@ from flowctl.client.session import ClientSession
 from flowctl.clock import within
 from flowctl.errors import CallFailed, InvalidInput
 from flowctl.model.ids import CallId
-from flowctl.services import replies
+from flowctl.services.outcomes import outcomes
 
 AHEAD = 500
 """Default number of calls that `map` has in progress."""
@@ -80,7 +80,7 @@ def _asked(ask: Ask, rest: Iterator[object], most: int) -> list[Handle]:
 
 def _look_ahead(session: ClientSession, some: Sequence[Handle]) -> None:
     """Read the outcomes of many calls, in case replies were lost."""
-    found = replies.outcomes(session.control, [CallId(call.id) for call in some])
+    found = outcomes(session.control, [CallId(call.id) for call in some])
     for handle in some:
         if handle.id in found:
             handle.keep(found[CallId(handle.id)])

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
 from threading import Event
@@ -35,9 +35,14 @@ _CREATION_PAUSES = (0.05, 0.2, 0.5, 1.5)
 
 
 def publish(
-    control: Control, socket: Socket, made: Sequence[Message], *, delay: float = 0.0
+    control: Control,
+    socket: Socket,
+    made: Sequence[Message],
+    *,
+    delay: float = 0.0,
+    meanwhile: Callable[[], object] | None = None,
 ) -> None:
-    """Send messages, and return when they are durable.
+    """Send messages, and return when they are durable; `meanwhile` is called before waiting for that.
 
     Raises:
         PublishFailed: the queue refused some; `accepted` names those that it took.
@@ -45,7 +50,7 @@ def publish(
     control.may_write(Right.SEND, socket.network)
     outgoing = [Outgoing(queue=socket.queue, message=message, delay=delay) for message in made]
     try:
-        reasons, left = _sent(control, outgoing)
+        reasons, left = _sent(control, outgoing, meanwhile)
     except BrokerDenied:
         _refuse_without_right(control, socket.network)
         if not delay:
@@ -96,7 +101,7 @@ def _refuse_without_right(control: Control, network: str) -> None:
 
 
 def _sent(
-    control: Control, outgoing: Sequence[Outgoing]
+    control: Control, outgoing: Sequence[Outgoing], meanwhile: Callable[[], object] | None = None
 ) -> tuple[dict[str, str], Sequence[Outgoing]]:
     """Publish in batches until one is refused; return the reasons, and the messages not sent."""
     under_way: deque[Future[None]] = deque()
@@ -106,6 +111,9 @@ def _sent(
         if begin < len(outgoing) and len(under_way) < AHEAD and not reasons:
             under_way.append(control.broker.publish_soon(outgoing[begin : begin + BATCH]))
             begin += BATCH
+        elif meanwhile is not None:
+            meanwhile()
+            meanwhile = None
         else:
             reasons |= _refused(under_way.popleft())
     return reasons, outgoing[begin:]

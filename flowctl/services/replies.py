@@ -19,7 +19,7 @@ from flowctl.broker.replies import TIMES, read_reply, reply_message
 from flowctl.clock import until_deadline, within
 from flowctl.errors import NotFound, TimedOut
 from flowctl.forking import ProcessBound
-from flowctl.model.calls import Answer, Call
+from flowctl.model.calls import Answer
 from flowctl.model.canvas import Node
 from flowctl.model.embedding import EntrySocket
 from flowctl.model.flow import Socket
@@ -30,6 +30,7 @@ from flowctl.model.timing import CallTimes
 from flowctl.services import calls, canvases, health, publishing, waiting
 from flowctl.services.calls import Payload
 from flowctl.services.control import Control
+from flowctl.services.outcomes import on_record
 
 if TYPE_CHECKING:
     import asyncio
@@ -38,6 +39,8 @@ SELDOM = (1.0, 5.0)
 """Seconds before the first poll of the record, and the maximum between polls, if a reply is expected."""
 OFTEN = (waiting.SHORTEST, waiting.LONGEST)
 _GROWTH = 1.5
+_SHORT_CALL = 0.01
+"""Seconds for which a reply is awaited before the confirm of the call; a refusal is noticed after them."""
 _GRACE = 5.0
 """Seconds after which all started calls of a cancelled run are recorded."""
 RECEIVED = "a worker received the call and has not finished it"
@@ -74,6 +77,10 @@ class PendingCall:
         self._received.set()
         for wake in list(self._wakes):
             wake()
+
+    def pause(self) -> None:
+        """Wait for the reply for as long as a short call takes."""
+        self._received.wait(_SHORT_CALL)
 
     def expect_no_reply(self) -> None:
         """Stop expecting a reply: it goes to the parent process after a fork."""
@@ -238,10 +245,12 @@ class Requester(ProcessBound):
         key: str = "",
         ids: Sequence[CallId] = (),
         times: CallTimes | None = None,
+        will_wait: bool = False,
     ) -> PendingCall:
         """Send payloads of one call, and return the pending call.
 
         `key` and `ids` are as for `calls.messages`. `times` is filled in until the reply arrives.
+        A thread that `will_wait` for the outcome of a short call wakes up once, not also for the confirm.
 
         Raises:
             PublishFailed: the queue refused some.
@@ -263,7 +272,8 @@ class Requester(ProcessBound):
         if times is not None:
             messages = [replace(message, extra={TIMES: "yes"}) for message in messages]
             times.sent = self._control.clock.monotonic()
-        publishing.publish(self._control, socket, messages)
+        meanwhile = pending.pause if will_wait else None
+        publishing.publish(self._control, socket, messages, meanwhile=meanwhile)
         if times is not None:
             times.confirmed = self._control.clock.monotonic()
         return pending
@@ -346,51 +356,3 @@ def tell(control: Control, answers: Iterable[tuple[Message, Answer]]) -> None:
 def is_whole(answer: Answer) -> bool:
     """Return whether a reply is complete; otherwise it is a hint to read the record."""
     return answer.failure is not None or answer.body is not None
-
-
-def on_record(control: Control, ended: Call) -> Answer:
-    """Return the outcome from the record of a call.
-
-    Raises:
-        NotFound: it has no result, because it has not ended or results are not recorded.
-    """
-    answer = Answer(id=ended.id, socket=ended.socket, status=ended.status, failure=ended.failure)
-    if ended.status in (CallStatus.FAILED, CallStatus.CANCELLED):
-        return answer
-    try:
-        found = control.store.traffic.result(ended.id)
-    except NotFound as error:
-        raise _explained(control, ended, error) from error
-    return replace(answer, content_type=found.content_type, body=found.body)
-
-
-def _explained(control: Control, call: Call, missing: NotFound) -> NotFound:
-    """Explain a missing result."""
-    if call.status is CallStatus.FINISHED:
-        return missing
-    if call.status is CallStatus.JOINED:
-        joined = f"its value was used by another call: flowctl trace {call.id}"
-        return NotFound("result", call.id, remedy=joined)
-    why = calls.progress(control, [call.id])[1]
-    return NotFound(
-        "result",
-        call.id,
-        message=f"call {call.id} is {call.status} and has no result yet: {why}",
-        remedy=f"flowctl result {call.id} --wait",
-    )
-
-
-def outcomes(control: Control, ids: Sequence[CallId]) -> dict[CallId, Answer]:
-    """Return the outcomes of the calls that ended, except joined ones, with one query."""
-    return {
-        call.id: Answer(
-            id=call.id,
-            socket=call.socket,
-            status=call.status,
-            failure=call.failure,
-            content_type=found.content_type if found else calls.JSON,
-            body=found.body if found else None,
-        )
-        for call, found in control.store.traffic.outcomes(ids)
-        if calls.is_outcome(call) and (found or call.status is not CallStatus.FINISHED)
-    }

@@ -12,7 +12,8 @@ from flowctl.model.embedding import owner
 from flowctl.model.ids import CallId
 from flowctl.services import calls
 from flowctl.services.control import Control
-from flowctl.services.replies import PendingCall, PendingNetwork, on_record
+from flowctl.services.outcomes import on_record
+from flowctl.services.replies import PendingCall, PendingNetwork
 
 
 class RecordedCall(PendingCall):

@@ -53,8 +53,11 @@ def done(asked: Message, body: bytes = b"42", content_type: str = "application/j
     )
 
 
-def test_an_answer_finds_who_asked(connect: Connect, queue: str) -> None:
+@pytest.mark.parametrize("is_prepared", [False, True])
+def test_an_answer_finds_who_asked(connect: Connect, queue: str, is_prepared: bool) -> None:
     client, worker, ear = connect(), connect(), Ear()
+    if is_prepared:
+        worker.prepare_replies()
     (asked,) = ask(client, worker, queue, ear)
     worker.tell([reply_message(asked, done(asked))])
     assert ear.wait(1) == [done(asked)]

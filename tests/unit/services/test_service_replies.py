@@ -7,16 +7,18 @@ import gc
 import threading
 
 import pytest
+from msgspec.structs import replace
 
 from flowctl.broker.base import QueueSpec
 from flowctl.broker.replies import reply_message
-from flowctl.errors import CallFailed, NotFound, TimedOut
+from flowctl.errors import CallFailed, NotFound, PublishFailed, TimedOut
 from flowctl.model.calls import Answer
 from flowctl.model.ids import CallId, new_id
 from flowctl.model.states import CallStatus
 from flowctl.services import calls, cancellations
 from flowctl.services.control import Control
-from flowctl.services.replies import PendingCall, Requester, on_record, outcomes, tell
+from flowctl.services.outcomes import on_record, outcomes
+from flowctl.services.replies import PendingCall, Requester, tell
 from tests.flows import socket
 from tests.stores import call, finished
 
@@ -51,6 +53,21 @@ def test_an_answer_ends_the_waiting_without_a_look_at_the_record(control: Contro
     assert pending.wait(control, 60) == answer(pending)
     timer.join()
     assert outcomes(control, pending.ids) == {}
+
+
+def test_a_sender_that_waits_for_the_reply_first_still_learns_of_a_refusal(
+    control: Control,
+) -> None:
+    limited = socket("price.rush")
+    limited = replace(
+        limited, spec=replace(limited.spec, queue=replace(limited.spec.queue, max_length=1))
+    )
+    control.broker.declare([QueueSpec(name=limited.queue, max_length=1)])
+    requester = Requester(control)
+    pending = requester.send(limited, [calls.json_payload("1")], will_wait=True)
+    assert [message.id for message in control.broker.peek(limited.queue)] == list(pending.ids)
+    with pytest.raises(PublishFailed, match="full"):
+        requester.send(limited, [calls.json_payload("2")], will_wait=True)
 
 
 def test_a_hint_and_silence_both_lead_to_the_record(control: Control) -> None:

@@ -9,13 +9,17 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from agentd.worker.active_call import ActiveCall
+from agentd.worker.batches import Commit
 from agentd.worker.executor_manager import RECALL_AFTER
 from agentd.worker.pool import STOP_LIMIT
-from agentd.worker.prefetch import MeanDuration
+from agentd.worker.prefetch import LAST_LINGER, MAX_LINGER, MeanDuration
+from flowctl.model.messages import Outgoing
 from tests import crews
-from tests.flows import item, route
+from tests.flows import item, message, route
+from tests.stores import finished
 
 CODE = """
 import pathlib, threading, time
@@ -189,3 +193,27 @@ def test_a_pool_is_at_rest_while_all_that_are_wanted_have_nothing_to_do(stand: S
     assert not pool.is_idle
     stand.turn_until(lambda: len(stand.ready) == 2)
     assert pool.is_idle
+
+
+def test_the_prefetch_ignores_small_changes_of_short_calls_only(stand: Stand) -> None:
+    def windows(*means: float) -> list[int]:
+        found = []
+        for mean in means:
+            stand.crew.set_pace(MeanDuration(mean=mean, seen=50))
+            found.append(stand.crew.window())
+        return found
+
+    assert windows(0.0049, 0.0051, 0.0049, 0.0099) == [21, 21, 21, 11]
+    assert windows(0.2, 0.4) == [2, 1]
+
+
+def test_outcomes_wait_longest_if_nothing_depends_on_them(stand: Stand) -> None:
+    stand.give([call(0)])
+    stand.crew.set_pace(MeanDuration(mean=0.005, seen=50))
+    last = Commit(call(1), finished("c1"))
+    sending = Commit(
+        call(2), replace(finished("c2"), outgoing=(Outgoing(queue="next", message=message()),))
+    )
+    awaited = Commit(replace(call(3), message=message(reply_to="sender")), finished("c3"))
+    waits = [stand.crew.linger(ended, []) for ended in ([last], [last, sending], [last, awaited])]
+    assert waits == [LAST_LINGER, MAX_LINGER, 0.0]

@@ -1,4 +1,4 @@
-"""A worker whose new queues no scheduler declares still ends cancelled calls."""
+"""A worker whose new queues no scheduler declares still loads its code and ends cancelled calls."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from flowctl.services.control import Control
 from tests import stores
 
 
-def test_cancellations_do_not_wait_for_queues(
+def test_executors_and_cancellations_do_not_wait_for_queues(
     control: Control, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     account = Account(name="h1", role=Role.AGENT, created_by="", created_at=stores.NOON)
@@ -30,12 +30,16 @@ def test_cancellations_do_not_wait_for_queues(
         python="", status=str(tmp_path / "w" / "status.json"),
     )  # fmt: skip
     assigned: list[Any] = []
+    prepared: list[Any] = []
     dropped: list[str] = []
     troubles: list[str] = []
     watcher = AssignmentWatcher(
-        control, identity, assigned.append, lambda ended, *_: dropped.extend(ended), troubles.append
-    )
+        control, identity, assigned.append, lambda ended, *_: dropped.extend(ended), troubles.append,
+        prepare=prepared.append,
+    )  # fmt: skip
     control.store.traffic.cancel_run(RunId("r1"))
     watcher.tick()
     assert (assigned, dropped) == ([], ["r1"])
     assert "until a scheduler declares queue" in troubles[-1]
+    watcher.tick()
+    assert [assignment.deployment.name for assignment in prepared] == ["parse.deploy1"]

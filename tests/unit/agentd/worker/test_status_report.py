@@ -22,6 +22,7 @@ VIEW = {
     [
         ({}, "", "", WorkerStatus.RUNNING),
         ({"serving": 0}, "", "", WorkerStatus.STARTING),
+        ({"is_assigned": False}, "", "", WorkerStatus.STARTING),
         ({"is_paused": True}, "", "", WorkerStatus.PAUSED),
         ({}, "", "no broker", WorkerStatus.UNREACHABLE),
         ({"serving": 0}, "ImportError: x", "", WorkerStatus.FAILED),
