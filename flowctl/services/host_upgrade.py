@@ -1,9 +1,9 @@
 """Upgrades hosts one after the other, and returns a host to its earlier version if the new one fails.
 
-First the new version is installed beside the active one on all hosts at once, which changes nothing that
-runs. Then one host after the other is switched to it and checked. The first failure ends the upgrade, so at
-most one host is ever without a working agent. Hosts with a scheduler are the last: the cluster
-needs one, and after some migrations it cannot start again with the earlier version.
+First, on all hosts at once, the active version is enabled to start on the migrated database, and the new one
+is installed beside it; this changes nothing that runs. Then one host after the other is switched and checked.
+The first failure ends the upgrade, so at most one host is ever without a working agent. Hosts with a
+scheduler are the last: the cluster needs one, and a migration may exclude the earlier version.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from flowctl.model.fleet import Agent
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired
 from flowctl.planning import host_install as plans
 from flowctl.planning.host_install import HostConfig, HostFacts, RequestedOptions
-from flowctl.services import host_install, waiting
+from flowctl.services import earlier_release, host_install, waiting
 from flowctl.services.addresses import Address
 from flowctl.services.control import Control
 from flowctl.services.host_install import HostOutcome, Tell, WheelSet
-from flowctl.services.ssh import reach
+from flowctl.services.ssh import Shell, reach
 
 _SERVING = frozenset({DeploymentStatus.RUNNING, DeploymentStatus.UPDATING, DeploymentStatus.PAUSED})
 _HEALTHY = frozenset({AgentStatus.RUNNING, AgentStatus.DRAINING})
@@ -36,6 +36,8 @@ class PreparedHost:
     release: str
     """The new release."""
     order: HostConfig
+    obstacle: str
+    """Why the host cannot return to the old version; empty if it can."""
 
 
 class Upgrade:
@@ -47,7 +49,8 @@ class Upgrade:
 
     def run(self, hosts: Sequence[Address], ended: Callable[[str], None]) -> list[HostOutcome]:
         """Upgrade the hosts; `ended` is called with the name of each host that is finished."""
-        outcomes = host_install.on_each(hosts, self._prepare, self._tell)
+        schema, _ = self._control.store.schema()
+        outcomes = host_install.on_each(hosts, lambda host: self._prepare(host, schema), self._tell)
         failed = ""
         for index, host in sorted(enumerate(hosts), key=lambda item: self._has_scheduler(item[1])):
             if host.name in self._prepared:
@@ -59,7 +62,7 @@ class Upgrade:
     def _has_scheduler(self, host: Address) -> bool:
         return host.name in self._prepared and self._prepared[host.name].order.scheduler
 
-    def _prepare(self, host: Address) -> HostOutcome:
+    def _prepare(self, host: Address, schema: int) -> HostOutcome:
         with reach(host.address, key=host.key, tell=self._tells(host)) as shell:
             found = host_install.examine(shell, host)
             settings = self._control.settings
@@ -67,9 +70,21 @@ class Upgrade:
             order = plans.merge_config(
                 found.order, RequestedOptions(), state=settings.state, broker=settings.broker
             )
+            # Before the installation, which may fail: the old daemons must survive a reboot then, too.
+            obstacle = self._keep_startable(shell, host, found, schema)
             release = host_install.prepare(shell, found, host, self._sent)
-        self._prepared[host.name] = PreparedHost(host, found, release, order)
+        self._prepared[host.name] = PreparedHost(host, found, release, order, obstacle)
         return HostOutcome(host.name, "prepared", release=release)
+
+    def _keep_startable(self, shell: Shell, host: Address, found: HostFacts, schema: int) -> str:
+        folder = f"{found.path}/{found.release}"
+        obstacle = earlier_release.keep_startable(shell, host.python, folder, schema)
+        if obstacle:
+            self._tell(
+                host.name,
+                f"warning: {found.release} cannot start again, so the host cannot return to it: {obstacle}",
+            )
+        return obstacle
 
     def _tells(self, host: Address) -> Tell:
         return lambda line: self._tell(host.name, line)
@@ -92,9 +107,13 @@ class Upgrade:
     def _return(self, prepared: PreparedHost, outcome: HostOutcome) -> HostOutcome:
         """Let a host run its earlier version again after the new one failed."""
         host, earlier = prepared.host, prepared.found.release
+        if prepared.obstacle:
+            said = f"{outcome.said}; cannot return to {earlier}: {prepared.obstacle}"
+            return replace(outcome, said=said)
         self._tell(host.name, f"returning to {earlier}")
         try:
             back = self._activate(prepared, earlier, frozenset())
+            earlier_release.clear_worker_versions(self._control, back.agent)
         except FlowError as error:
             host_install.failure(host, error, self._tell)
             said = f"{outcome.said}; returning to {earlier} failed: {error.message}"

@@ -1,10 +1,8 @@
-"""Hosts that the released commit installed are upgraded under load, and return from a broken later version."""
+"""Hosts that the released commit installed are upgraded under load, and return from broken versions."""
 
 from __future__ import annotations
 
 import shutil
-import subprocess
-import tomllib
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -12,49 +10,38 @@ from pathlib import Path
 import pytest
 
 from flowctl.state import schema
+from flowctl.state.store import Store
 from tests.cluster import Cluster, until
-from tests.needs import need
+from tests.first_release import FOLDERS, ROOT, extract
 from tests.remote_hosts import Load, RemoteHosts, flowctl, outcomes, running_workers
 from tests.servers.rabbitmq import RabbitServer
 
 pytestmark = [pytest.mark.process, pytest.mark.rabbit, pytest.mark.postgres, pytest.mark.slow]
 
-ROOT = Path(__file__).parents[2]
-RELEASED = "d716ef6ad955a072a3f8188dcf687d62991f405f"
-FOLDERS = ("flowctl", "agentd", "schedulerd", "systemd")
-
 
 @pytest.fixture
 def released(tmp_path: Path) -> Path:
-    """The released commit, with the metadata that pip would have written."""
-    words = ["git", "archive", RELEASED, "pyproject.toml", *FOLDERS]
-    archive = subprocess.run(words, cwd=ROOT, capture_output=True, check=False)
-    if (ROOT / ".git" / "shallow").exists() and archive.returncode:
-        pytest.skip("a shallow clone does not contain the released commit")
-    need(archive.returncode == 0, "the history of this repository")
-    folder = tmp_path / "released"
-    info = folder / "flowctl-0.1.0.dist-info"
-    info.mkdir(parents=True)
-    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
-    project = tomllib.loads((folder / "pyproject.toml").read_text())["project"]
-    # Without its requirements: the hosts have the packages of this checkout, in whatever versions.
-    (info / "METADATA").write_text("Metadata-Version: 2.1\nName: flowctl\nVersion: 0.1.0\n")
-    scripts = [f"{name} = {target}\n" for name, target in project["scripts"].items()]
-    (info / "entry_points.txt").write_text("".join(["[console_scripts]\n", *scripts]))
+    return extract(tmp_path / "released")
+
+
+@pytest.fixture
+def broken(tmp_path: Path) -> Path:
+    """This version with a scheduler that cannot start."""
+    folder = tmp_path / "broken"
+    for name in FOLDERS:
+        shutil.copytree(ROOT / name, folder / name, ignore=shutil.ignore_patterns("__pycache__"))
+    (folder / "schedulerd/__main__.py").write_text("raise SystemExit('no luck')\n")
     return folder
 
 
 @pytest.fixture
-def later(tmp_path: Path) -> Path:
-    """A version after this one, with a migration and a scheduler that cannot start."""
-    folder = tmp_path / "later"
-    for name in FOLDERS:
-        shutil.copytree(ROOT / name, folder / name, ignore=shutil.ignore_patterns("__pycache__"))
+def later(broken: Path, tmp_path: Path) -> Path:
+    """A broken version after this one, with a migration."""
+    folder = shutil.copytree(broken, tmp_path / "later")
     (folder / f"flowctl/state/migrations/{schema.wanted() + 1:04}_later.sql").write_text(
         "ALTER TABLE lease ADD COLUMN later BIGINT NOT NULL DEFAULT 0;\n"
         "ALTER TABLE call ADD COLUMN later BIGINT NOT NULL DEFAULT 0;\n"
     )
-    (folder / "schedulerd/__main__.py").write_text("raise SystemExit('no luck')\n")
     return folder
 
 
@@ -65,9 +52,36 @@ def hosts(tmp_path: Path, rabbit_server: RabbitServer) -> Iterator[RemoteHosts]:
     rabbit_server.unmanage()
 
 
-def test_no_call_is_lost_or_repeated_from_the_release_to_this_version_and_back_from_the_next(
+def fail_to_upgrade(checkout: Path, cluster: Cluster, hosts: RemoteHosts, store: Store) -> None:
+    """Upgrade the host of the scheduler to a broken version, and check that both daemons return."""
+    earlier = (hosts.place("h1") / "current").resolve()
+    leader, agent = store.scheduling.lease(), store.fleet.agent("h1")
+    failed = flowctl(checkout, cluster.env, "host", "upgrade", hosts.address("h1"), "-o", "json")
+    assert outcomes(failed, "said") == {
+        "h1": "returned to the earlier version: the scheduler ended: no luck"
+    }, failed.stderr
+    assert outcomes(failed, "release") == {"h1": earlier.name}
+    until(lambda: store.scheduling.lease().term > leader.term, "its scheduler leads again")  # type: ignore[union-attr]
+    assert store.fleet.agent("h1").pid != agent.pid
+    programs = {process.info["cmdline"][0] for process in hosts.processes()}
+    assert {Path(name).parents[1] for name in programs if f"{hosts.place('h1')}/" in name} == {
+        earlier
+    }
+
+
+def replace_workers(cluster: Cluster, store: Store, load: Load) -> set[int]:
+    """Restart the processors, and return the pids of the new workers when they serve calls."""
+    workers = running_workers(store)
+    cluster.flowctl("restart", "network", "far", "--wait", "--timeout", "60")
+    until(lambda: running_workers(store).isdisjoint(workers), "new workers run")
+    load.flows()
+    return running_workers(store)
+
+
+def test_no_call_is_lost_or_repeated_in_upgrades_that_fail_and_succeed(
     hosts: RemoteHosts,
     released: Path,
+    broken: Path,
     later: Path,
     rabbit_server: RabbitServer,
     postgres_empty_url: str,
@@ -90,7 +104,10 @@ def test_no_call_is_lost_or_repeated_from_the_release_to_this_version_and_back_f
         with Load(hosts, "upgrade").running(cluster.env, released) as load:
             cluster.flowctl("db", "migrate")
             load.flows()
-            workers = running_workers(store)
+
+            fail_to_upgrade(broken, cluster, hosts, store)
+            workers = replace_workers(cluster, store, load)
+            assert "schema version" in flowctl(released, cluster.env, "ls", "agents").stderr
 
             done = cluster.invoke("host", "upgrade", "@all", "-o", "json")
             assert outcomes(done) == {"h1": "upgraded", "h2": "upgraded"}, done.stderr
@@ -103,17 +120,9 @@ def test_no_call_is_lost_or_repeated_from_the_release_to_this_version_and_back_f
             refused = cluster.invoke("host", "passwd", "--dry-run", "--management", rabbit_server.manage())  # fmt: skip
             assert refused.returncode == 5, refused.stderr
             assert "1 worker of an earlier version cannot receive new passwords" in refused.stderr
-
-            cluster.flowctl("restart", "network", "far", "--wait")
-            until(lambda: running_workers(store).isdisjoint(workers), "new workers run")
-            load.flows()
+            replace_workers(cluster, store, load)
 
             run(later, "db", "migrate")
-            leader = store.scheduling.lease()
-            failed = flowctl(later, cluster.env, "host", "upgrade", hosts.address("h1"), "-o", "json")  # fmt: skip
-            assert outcomes(failed, "said") == {
-                "h1": "returned to the earlier version: the scheduler ended: no luck"
-            }, failed.stderr
+            fail_to_upgrade(later, cluster, hosts, store)
             assert outcomes(cluster.invoke("host", "status", "-o", "json"), "release") == releases
-            until(lambda: store.scheduling.lease().term > leader.term, "its scheduler leads again")  # type: ignore[union-attr]
     load.check(postgres_empty_url)

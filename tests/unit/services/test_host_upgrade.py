@@ -11,7 +11,7 @@ import pytest
 from flowctl.errors import TimedOut, Unavailable
 from flowctl.model.states import DeploymentStatus, Desired
 from flowctl.planning.host_install import HostFacts, InstalledConfig, cluster
-from flowctl.services import host_install, host_upgrade
+from flowctl.services import earlier_release, host_install, host_upgrade
 from flowctl.services.addresses import Address
 from flowctl.services.control import Control
 from flowctl.services.host_daemons import Resident
@@ -37,7 +37,11 @@ class Hosts:
         self.broken, self.away, self.scheduler = broken, away, scheduler
         self.runs: dict[str, str] = {}
         self.steps: list[str] = []
+        self.startable: set[str] = set()
+        self.obstacle = ""
         monkeypatch.setattr(host_upgrade, "reach", self.reach)
+        monkeypatch.setattr(earlier_release, "keep_startable", self.keep_startable)
+        monkeypatch.setattr(earlier_release, "clear_worker_versions", lambda *_: None)
         for name in ("examine", "prepare", "activate"):
             monkeypatch.setattr(host_install, name, getattr(self, name))
         monkeypatch.setattr(host_upgrade, "serving", lambda *_: frozenset())
@@ -58,6 +62,10 @@ class Hosts:
             ),
         )  # fmt: skip
 
+    def keep_startable(self, shell: str, *_: Any) -> str:
+        self.startable.add(shell)
+        return self.obstacle
+
     def prepare(self, shell: str, *_: Any) -> str:
         self.steps.append(f"prepare {shell}")
         return NEW
@@ -75,7 +83,8 @@ class Hosts:
 
     def upgrade(self, *names: str) -> list[HostOutcome]:
         settings = type("S", (), {"state": "postgresql://db/x", "broker": "amqp://mq/"})
-        control = cast("Control", type("C", (), {"settings": settings}))
+        store = type("Store", (), {"schema": lambda: (19, 19)})
+        control = cast("Control", type("C", (), {"settings": settings, "store": store}))
         ended: list[str] = []
         upgrade = host_upgrade.Upgrade(control, SENT, lambda name, line: print(name, line))
         found = upgrade.run([Address(address=name) for name in names], ended.append)
@@ -100,6 +109,19 @@ def test_the_first_failure_is_undone_and_ends_the_upgrade(monkeypatch: pytest.Mo
     assert second.said == "returned to the earlier version: agent ended: no luck"
     assert isinstance(second.error, TimedOut)
     assert third.said == "not upgraded, because b failed"
+    assert hosts.startable == {"a", "b", "c"}
+
+
+def test_a_host_does_not_return_to_a_version_that_cannot_start(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    hosts = Hosts(monkeypatch, broken="a")
+    hosts.obstacle = "it is excluded"
+    first, _ = hosts.upgrade("a", "b")
+    assert first.said == f"agent ended: no luck; cannot return to {OLD}: it is excluded"
+    assert hosts.runs == {"a": NEW, "b": OLD}
+    warning = f"warning: {OLD} cannot start again, so the host cannot return to it: it is excluded"
+    assert sorted(capsys.readouterr().out.splitlines()[:2]) == [f"a {warning}", f"b {warning}"]
 
 
 def test_schedulers_are_upgraded_when_the_other_hosts_work(monkeypatch: pytest.MonkeyPatch) -> None:
