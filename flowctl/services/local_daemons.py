@@ -287,10 +287,15 @@ def last_words(member: Member) -> str:
     except OSError:
         return "it wrote no log"
     last = next((line.strip() for line in reversed(lines) if line.strip()), "its log is empty")
+    return message_of(last)
+
+
+def message_of(line: str) -> str:
+    """Return the message of a log line in JSON, and any other line as it is."""
     try:
-        return str(decoding.decode(last, dict[str, Any])["message"])
+        return str(decoding.decode(line, dict[str, Any])["message"])
     except (msgspec.MsgspecError, KeyError):
-        return last
+        return line
 
 
 def stop(

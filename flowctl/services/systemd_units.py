@@ -13,10 +13,11 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from flowctl import credentials, toml_source
+from flowctl import credentials, decoding, toml_source
 from flowctl.errors import Denied, InvalidInput, Refused
 from flowctl.services import subordinate_ids
 from flowctl.services.distribution import REINSTALL
+from flowctl.services.local_daemons import message_of
 
 PROGRAMS = ("agentd", "schedulerd")
 PODMAN = "podman"
@@ -45,6 +46,12 @@ class Unit(Struct, frozen=True, kw_only=True):
     sentence: str
     """The status text that the daemon sent to systemd."""
     pid: int = 0
+
+
+class _JournalEntry(Struct, frozen=True, rename={"pid": "_PID", "message": "MESSAGE"}):
+    pid: str = ""
+    message: str | list[int] = ""
+    """A list of bytes if it is not printable text."""
 
 
 def unit_name(program: str) -> str:
@@ -265,12 +272,24 @@ def restart(programs: Sequence[str]) -> None:
 def last_words(program: str) -> str:
     """Return the last lines of a daemon in the systemd journal."""
     found = subprocess.run(
-        ["journalctl", "--quiet", "--output=cat", "--lines=2", f"SYSLOG_IDENTIFIER={program}"],
+        ["journalctl", "--quiet", "--all", "--output=json", "--lines=2", f"SYSLOG_IDENTIFIER={program}"],
         capture_output=True,
-        text=True,
         check=False,
-    )
-    return " ".join(found.stdout.split()) or "its log is empty"
+    )  # fmt: skip
+    return last_words_in(found.stdout)
+
+
+def last_words_in(journal: bytes) -> str:
+    """Return the messages of the latest process in the JSON output of `journalctl`, as one line."""
+    entries = [decoding.decode(line, _JournalEntry) for line in journal.splitlines()]
+    texts = [
+        entry.message
+        if isinstance(entry.message, str)
+        else bytes(entry.message).decode(errors="replace")
+        for entry in entries
+        if entry.pid == entries[-1].pid
+    ]
+    return " ".join(" ".join(map(message_of, texts)).split()) or "its log is empty"
 
 
 def present() -> bool:

@@ -107,7 +107,7 @@ def test_no_call_is_lost_or_repeated_in_upgrades_that_fail_and_succeed(
 
             fail_to_upgrade(broken, cluster, hosts, store)
             workers = replace_workers(cluster, store, load)
-            assert "schema version" in flowctl(released, cluster.env, "ls", "agents").stderr
+            assert "needs 14" in flowctl(released, cluster.env, "ls", "agents").stderr
 
             done = cluster.invoke("host", "upgrade", "@all", "-o", "json")
             assert outcomes(done) == {"h1": "upgraded", "h2": "upgraded"}, done.stderr

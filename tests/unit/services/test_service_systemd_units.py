@@ -1,3 +1,4 @@
+import json
 from pathlib import Path
 
 import pytest
@@ -26,3 +27,23 @@ def test_without_systemd_nothing_is_written(monkeypatch):
     with pytest.raises(Refused, match="systemd does not run") as refused:
         systemd_units.install(["schedulerd"])
     assert (written, refused.value.remedy) == ([], "use flowctl up -d")
+
+
+def journal(*entries):
+    return b"".join(
+        json.dumps({"_PID": pid, "MESSAGE": text}).encode() + b"\n" for pid, text in entries
+    )
+
+
+@pytest.mark.parametrize(
+    ("entries", "words"),
+    [
+        ([("117", '{"level": "info", "message": "exiting"}'), ("275", "no luck")], "no luck"),
+        ([("275", '{"level": "error", "message": "no broker"}')], "no broker"),
+        ([("275", "agentd: no state"), ("275", "  set it")], "agentd: no state set it"),
+        ([("275", list(b"caf\xe9"))], "caf\ufffd"),
+        ([], "its log is empty"),
+    ],
+)
+def test_the_last_words_are_those_of_the_latest_process(entries, words):
+    assert systemd_units.last_words_in(journal(*entries)) == words
