@@ -91,7 +91,7 @@ def clear_worker_versions(control: Control, agent: str) -> None:
     report them again with their next heartbeat.
     """
     for worker in control.store.fleet.workers(agent=agent):
-        beat = msgspec.convert(worker, WorkerBeat, from_attributes=True)
+        beat = WorkerBeat(**{name: getattr(worker, name) for name in WorkerBeat.__struct_fields__})
         control.store.fleet.beat_worker(structs.replace(beat, generation=-1, requested_restarts=-1))
 
 
