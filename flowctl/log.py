@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import json
 import logging
+import os
 import signal
 import sys
 from collections.abc import Callable
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Any
 
 from flowctl.errors import FlowError
@@ -16,6 +18,7 @@ _PLAIN = set(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName
 _PRIORITIES = ((logging.CRITICAL, 2), (logging.ERROR, 3), (logging.WARNING, 4), (logging.INFO, 6))
 """The lowest level of each priority of syslog; everything below is 7."""
 _QUIET = ("pika", "apscheduler", "paramiko", "urllib3", "peewee", "uvicorn")
+_FILE_BYTES = 8_000_000
 
 
 class JsonFormatter(logging.Formatter):
@@ -70,6 +73,23 @@ def set_up(level: str, log_format: str = "auto") -> None:
     root.setLevel(level.upper())
     for name in _QUIET:
         logging.getLogger(name).setLevel(logging.WARNING)
+
+
+def copy_journal_to(file: Path) -> None:
+    """If stderr is the journal of systemd, also write the records to a file, where `flowctl logs` finds them."""
+    stream = os.fstat(2)
+    if os.environ.get("JOURNAL_STREAM") != f"{stream.st_dev}:{stream.st_ino}":
+        return
+    from logging.handlers import RotatingFileHandler
+
+    try:
+        file.parent.mkdir(parents=True, exist_ok=True)
+        handler = RotatingFileHandler(file, maxBytes=_FILE_BYTES, backupCount=1, encoding="utf-8")
+    except OSError as error:
+        logging.getLogger(__name__).warning("cannot write %s: %s", file, error.strerror)
+        return
+    handler.setFormatter(JsonFormatter())
+    logging.getLogger().addHandler(handler)
 
 
 def reload_on_hangup(read_level: Callable[[], str]) -> None:

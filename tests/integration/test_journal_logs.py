@@ -1,0 +1,36 @@
+"""`flowctl logs` shows the logs of daemons whose stderr is a socket of the journal, as under systemd."""
+
+from __future__ import annotations
+
+import os
+import socket
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.cluster import Cluster, until
+
+pytestmark = pytest.mark.process
+
+
+@pytest.mark.parametrize("daemon", ["agentd", "schedulerd"])
+@pytest.mark.parametrize("is_journal", [True, False], ids=["journal", "inherited-variable"])
+def test_a_daemon_copies_to_a_file_what_goes_to_the_journal(
+    daemon: str, is_journal: bool, tmp_path: Path
+) -> None:
+    cluster = Cluster(tmp_path)
+    cluster.flowctl("db", "migrate")
+    journal, stderr = socket.socketpair()
+    stream = os.fstat((stderr if is_journal else journal).fileno())
+    env = cluster.env | {"JOURNAL_STREAM": f"{stream.st_dev}:{stream.st_ino}"}
+    words = [sys.executable, "-m", daemon]
+    with journal, stderr, subprocess.Popen(words, env=env, stderr=stderr.fileno()) as process:
+        try:
+            journal.settimeout(60)
+            assert b'"message"' in journal.recv(4096)
+        finally:
+            process.terminate()
+        until(lambda: process.poll() is not None, "the daemon ends")
+    assert (daemon in cluster.flowctl("logs", daemon)) == is_journal
