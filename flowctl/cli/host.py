@@ -123,7 +123,7 @@ def upgrade(ctx: typer.Context, hosts: Hosts, key: Key = "", path: Path = "") ->
     """Install this version on hosts and restart their agents, one after the other.
 
     Workers keep running. A host whose agent does not work with the new version returns to its earlier
-    version, and the remaining hosts are not upgraded.
+    version, unless a migration excludes that, and the remaining hosts are not upgraded.
     """
 
     def work(

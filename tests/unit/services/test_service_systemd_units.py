@@ -1,4 +1,5 @@
 import json
+import re
 from pathlib import Path
 
 import pytest
@@ -47,3 +48,14 @@ def journal(*entries):
 )
 def test_the_last_words_are_those_of_the_latest_process(entries, words):
     assert systemd_units.last_words_in(journal(*entries)) == words
+
+
+def test_the_documented_command_uses_the_folders_of_the_services():
+    manual = (Path(__file__).parents[3] / "docs/install.md").read_text()
+    *settings, program = re.search(r"(?s)sudo -u flowctl env (.*?) status", manual)[1].split()
+    unit = systemd_units.find_file("flowctl-agentd.service").read_text()
+    folders = re.findall(r"(?m)^Environment=(\w+=%[SL].*)", unit)
+    assert set(settings) - {"\\"} == {
+        folder.replace("%S", "/var/lib").replace("%L", "/var/log") for folder in folders
+    }
+    assert Path(program).is_absolute()  # sudo replaces PATH
