@@ -99,7 +99,7 @@ def everything(told: dict[str, Any]) -> dict[str, str]:
         "alone": alone(figures),
         "trip": by_pair(figures, "trip", "median of 400 round trips"),
         "payloads": payloads(figures),
-        "unused": by_pair(figures, "unused", "agent with all its processes"),
+        "unused": by_pair(figures, "unused", "agent with all its processes; scheduler"),
         "endurance": endurance(figures),
         "api": api(figures),
         "idle": idle(figures),
@@ -123,8 +123,10 @@ def run(told: dict[str, Any]) -> str:
     for name, part in parts.items():
         if "date" in part:
             lines.append(f"Measured separately: `{name}` on {part['date']}; {part['machine']}.")
-            if doubt := _doubt(part[words]):
-                lines.append(f"Other programs used {part[words]:.0f} % of the CPU time{doubt}.")
+            if _doubt(part[words]):
+                lines.append(
+                    f"Other programs used {part[words]:.0f} % of the CPU time before `{name}`, so its times are not reliable."
+                )
     failed = [f"- Not measured: {name} ({why})." for name, why in sorted(told["failures"].items())]
     return "\n".join([*lines, *([""] if failed else []), *failed])
 

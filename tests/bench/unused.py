@@ -77,17 +77,23 @@ def _add(cluster: Cluster, control: Control, first: int, count: int) -> None:
 
 
 def _cost(cluster: Cluster) -> dict[str, float]:
-    """Return the memory and the cpu use of the agent with all its processes."""
-    group = family(cluster.daemons["a1"].process.pid)
+    """Return the memory and the cpu use of the agent with all its processes, and of the scheduler."""
+    group, scheduler = (family(cluster.daemons[name].process.pid) for name in ("a1", "s1"))
     pause = threading.Event()
     pause.wait(SETTLED)
-    before = _used(group)
+    before = _used(group), _used(scheduler)
     pause.wait(SECONDS)
     return {
         "processes": len(group),
-        "% of a cpu": 100 * (_used(group) - before) / SECONDS,
-        "MB": sum(process.memory_full_info().pss for process in group) / 1e6,
+        "% of a cpu": 100 * (_used(group) - before[0]) / SECONDS,
+        "MB": _megabytes(group),
+        "schedulerd, % of a cpu": 100 * (_used(scheduler) - before[1]) / SECONDS,
+        "schedulerd, MB": _megabytes(scheduler),
     }
+
+
+def _megabytes(group: list[psutil.Process]) -> float:
+    return sum(process.memory_full_info().pss for process in group) / 1e6
 
 
 def _used(group: list[psutil.Process]) -> float:
