@@ -71,18 +71,17 @@ def _do_first_uses() -> None:
     from agentd.worker.identity import Identity
     from flowctl.services.control import open_control
     from flowctl.settings import load
-    from flowctl.state import schema
 
     settings = load()
     with open_control(settings) as control:
         for repository in ("accounts", "events", "fleet", "flows", "held_requests", "traffic"):
             getattr(control.store, repository)
+        control.store.prepare_decoders()
     kind = "embedded" if settings.broker.startswith("embedded:") else "rabbit"
     for name in ("broker.connect", f"broker.{kind}.broker", "services.requested_queues"):
         import_module(f"flowctl.{name}")
     import_module("encodings.idna")  # for the names of hosts
     decoding.json_decoder(Identity)
-    schema.prepare_decoders()
 
 
 def _become_worker(request: Request) -> None:

@@ -7,7 +7,6 @@ change a separate page of each index, and a large database would write six times
 
 from __future__ import annotations
 
-import os
 import uuid
 from collections.abc import Iterable
 from typing import NewType
@@ -26,7 +25,7 @@ _NAMESPACE = uuid.UUID("6f1d3c0e-52f5-5c1b-9d0a-1f2f0c7a9b11")
 
 def new_id() -> str:
     """Return a new ID: 32 lower-case hexadecimal digits, random except for the first five."""
-    return f"{clock.era() % 16**_ERA:0{_ERA}x}{os.urandom(16).hex()[_ERA:]}"
+    return f"{clock.era() % 16**_ERA:0{_ERA}x}{uuid.uuid4().hex[_ERA:]}"
 
 
 def is_id(text: str) -> bool:

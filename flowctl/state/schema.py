@@ -48,14 +48,6 @@ def wanted() -> int:
     return migrations()[-1][0]
 
 
-def prepare_decoders() -> None:
-    """Make the decoders of all JSON columns now instead of at their first use."""
-    for table in ALL:
-        for column in vars(table).values():
-            if isinstance(field := getattr(column, "field", None), JsonColumn):
-                field.decoder()
-
-
 def needs(name: str) -> int:
     """Return the oldest schema version whose programs work after a migration; 0 if all do.
 
@@ -80,6 +72,13 @@ class Schema(Repository):
         """
         self.database.driver.create()
         return self.migrate_to(wanted())
+
+    def prepare_decoders(self) -> None:
+        """Make the decoders of all JSON columns."""
+        for table in ALL:
+            for column in table._meta.columns.values():  # noqa: SLF001
+                if isinstance(column, JsonColumn):
+                    column.decoder()
 
     @snapshot
     def version(self) -> tuple[int, int]:

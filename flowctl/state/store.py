@@ -173,6 +173,10 @@ class Store:
         if found != wanted:
             raise SchemaMismatch(found, wanted)
 
+    def prepare_decoders(self) -> None:
+        """Make the decoders of stored values now instead of at their first use; needs no connection."""
+        self._schema.prepare_decoders()
+
     def check_compatible(self) -> None:
         """Check the schema version for a daemon, which also works with a newer one that only added things.
 

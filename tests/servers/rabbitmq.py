@@ -231,7 +231,15 @@ class RabbitServer:
     def _plug(self, *plugins: str) -> None:
         file = self.folder / "enabled_plugins"
         file.write_text(f"[{','.join(plugins)}].\n")
-        self._evaluate(f'rabbit_plugins:ensure("{file}")')
+        for attempts_left in (2, 1, 0):
+            try:
+                self._evaluate(f'rabbit_plugins:ensure("{file}")')
+            except AssertionError as error:
+                # The plugin's statistics can fail on the connection of erl_call while that is set up.
+                if not attempts_left or "dist_info" not in str(error):
+                    raise
+            else:
+                return
 
     def _call(self, words: str) -> str:
         """Call a function of the node, and return its answer; rabbitmqctl would take seconds of work."""

@@ -32,7 +32,11 @@ def test_the_option_replaces_the_variable(monkeypatch: pytest.MonkeyPatch) -> No
         return 0
 
     monkeypatch.setattr(agentd, "run", run)
-    quiet = SimpleNamespace(set_up=lambda *_: None, reload_on_hangup=lambda _level: None)
+    quiet = SimpleNamespace(
+        set_up=lambda *_: None,
+        copy_journal_to=lambda _file: None,
+        reload_on_hangup=lambda _level: None,
+    )
     monkeypatch.setattr(agentd, "log", quiet)
     for options in ([], ["--drain-timeout", "90"]):
         with pytest.raises(SystemExit):

@@ -36,8 +36,9 @@ def test_only_the_figures_of_a_busy_time_are_in_doubt():
     busy = {**part, "others, % of all cpus": 80.0, "date": "today", "machine": "this machine"}
     told = bench._new_record(Options()) | {"minutes": 1.0, "parts": {"idle": part, "api": busy}}
     assert "Before each part, other programs used at most 1 % of the CPU time." in summary(told)
-    assert "`api` on today; this machine.\nOther programs used 80 % of the CPU time, so" in summary(
-        told
+    assert (
+        "`api` on today; this machine.\nOther programs used 80 % of the CPU time before `api`, so"
+        in summary(told)
     )
 
 
