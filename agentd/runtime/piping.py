@@ -49,6 +49,7 @@ class Program:
             os.set_blocking(stream.fileno(), False)
         self.unsent = memoryview(b"")
         """The part of the last line that it has not taken yet."""
+        self._has_sent = False
         self.text = bytearray()
         """What it wrote to stdout, up to a little more than the limit; whoever uses it removes it."""
         self.has_read = self.is_early = self.is_unclear = self.has_ended = False
@@ -67,7 +68,7 @@ class Program:
         is wrong if the event of an earlier write arrived late, after its text had been read.
         """
         self.has_read, self.is_early, self.is_unclear = not self._shows_reading, False, False
-        self.unsent = memoryview(line)
+        self.unsent, self._has_sent = memoryview(line), False
         self._write()
 
     def listen(self, seconds: float | None = None) -> None:
@@ -82,7 +83,8 @@ class Program:
                     self.is_early = True
                     self.is_unclear = any(other == self._stdin.fileno() for other, _ in events)
             else:
-                self.has_read = self.has_read or bool(event & select.EPOLLOUT)
+                # The pipe is writable, too, if the program had ended before anything was written.
+                self.has_read = self.has_read or (self._has_sent and bool(event & select.EPOLLOUT))
                 self._write()
 
     def waits_for_input(self) -> bool:
@@ -137,7 +139,7 @@ class Program:
     def _write(self) -> None:
         with suppress(BrokenPipeError):  # the end of its stdout shows how it ended
             while self.unsent and (count := self._stdin.write(self.unsent)):
-                self.unsent = self.unsent[count:]
+                self.unsent, self._has_sent = self.unsent[count:], True
 
     def _receive(self) -> None:
         while not self.has_ended and len(self.text) <= self._limit:
