@@ -127,7 +127,12 @@ def run(told: dict[str, Any]) -> str:
                 lines.append(
                     f"Other programs used {part[words]:.0f} % of the CPU time before `{name}`, so its times are not reliable."
                 )
-    failed = [f"- Not measured: {name} ({why})." for name, why in sorted(told["failures"].items())]
+    failed = [
+        f"- {name} failed in some rounds; the others count."
+        if name in told["figures"]
+        else f"- Not measured: {name} ({why})."
+        for name, why in sorted(told["failures"].items())
+    ]
     return "\n".join([*lines, *([""] if failed else []), *failed])
 
 

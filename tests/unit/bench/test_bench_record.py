@@ -42,6 +42,17 @@ def test_only_the_figures_of_a_busy_time_are_in_doubt():
     )
 
 
+def test_a_figure_with_a_failed_round_still_counts_as_measured():
+    told = bench._new_record(Options()) | {
+        "minutes": 1.0,
+        "figures": {"race/a": [1.0]},
+        "failures": {"race/a": "late", "race/b": "late"},
+    }
+    assert summary(told).endswith(
+        "- race/a failed in some rounds; the others count.\n- Not measured: race/b (late)."
+    )
+
+
 def test_a_whole_run_keeps_the_parts_that_it_does_not_measure(tmp_path, monkeypatch):
     record = tmp_path / "speed.json"
     monkeypatch.setattr(bench, "QUIET", 0.0)
