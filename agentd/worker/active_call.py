@@ -12,7 +12,7 @@ from agentd.worker.routing import CallOutput, Route
 from agentd.worker.transcript import Transcript
 from flowctl.broker.base import Delivery
 from flowctl.model.inputs import ARGUMENTS, StoredInput, keep
-from flowctl.model.messages import Gather, Message
+from flowctl.model.messages import Gather, Message, Outgoing
 
 DOUBTED_AFTER = 3
 """Redeliveries of a message after which its call is suspect."""
@@ -22,7 +22,7 @@ class ActiveCall(Struct):
     """One delivery that becomes one execution."""
 
     tags: list[tuple[int, int]]
-    """Its unacknowledged deliveries."""
+    """Its unacknowledged deliveries; an eager step begins without one."""
     message: Message
     route: Route
     received_at: datetime
@@ -63,6 +63,8 @@ class ActiveCall(Struct):
     """Its worker died while it ran: the start of this attempt is already on record."""
     claimed: bool = False
     """It is, or is about to be, held by a lease in the database."""
+    unsent: Outgoing | None = None
+    """For an eager step, its entry in the outbox, which takes the place of a delivery."""
 
     @property
     def may_be_duplicate(self) -> bool:
@@ -79,8 +81,13 @@ class ActiveCall(Struct):
     def merge(self, delivery: Delivery) -> bool:
         """Add another delivery of the message; return whether it is a duplicate to be acknowledged.
 
-        After a lost connection it is the same delivery again, and replaces the old one.
+        After a lost connection it is the same delivery again, and replaces the old one. For an eager step
+        it replaces the entry in the outbox, which the scheduler has published.
         """
+        if self.unsent is not None and not self.claimed:
+            self.unsent = None
+            self.tags.append(delivery.tag)
+            return False
         if self.tags and self.tags[0][0] != delivery.tag[0]:
             self.tags.clear()
             self.tags.append(delivery.tag)

@@ -6,6 +6,9 @@ batch commits meanwhile.
 
 A crash between any two steps leaves deliveries unacknowledged. When they are redelivered, their
 calls are found finished and only the committed outputs are published again, under the same ids.
+
+An eager step is the next step of a canvas that this worker runs without publishing it. Its message stays in
+the outbox until its outcome is committed, so the scheduler publishes it after a crash.
 """
 
 from __future__ import annotations
@@ -113,11 +116,13 @@ class Committer:
             self._pending.running.extend(item.message.id for item in items)
             self._changed.notify()
 
-    def give_up(self, items: Iterable[ActiveCall]) -> None:
+    def give_up(self, items: Sequence[ActiveCall]) -> None:
         """Let other workers run these calls, which were not started."""
         with self._changed:
             self._pending.returned.extend(item.message.id for item in items)
             self._changed.notify()
+        if steps := [item.unsent.repeated() for item in items if item.unsent]:
+            self._outputs.publish(Batch([], steps))
 
     def arrive(self, arrivals: Sequence[tuple[ActiveCall, Arrival]]) -> None:
         """Store these values of joins, and run the calls that they complete."""
@@ -227,6 +232,7 @@ class Committer:
 
     def _commit(self, commits: list[Commit], sent: list[Outgoing]) -> None:
         reach("worker.executed")
+        sent = [*sent, *(step for commit in commits if (step := commit.item.unsent))]
         began = self._control.clock.monotonic()
         winners = self._retry(lambda: record(self._control, commits, sent))
         if winners is None:
@@ -249,7 +255,8 @@ class Committer:
             if is_awaited := item.is_awaited:
                 outcomes += replies_of(item, finished, took)
             won.acks_later &= is_awaited and finished.record
-        won.outgoing += next_steps
+        if not (len(commits) == len(next_steps) == 1 and self._callbacks.run_step(next_steps[0])):
+            won.outgoing += next_steps
         self._reply([*outcomes, *winners.answers])
         self._outputs.publish(won)
         if lost:

@@ -43,6 +43,13 @@ class Inbox:
         if self._posted or not self._turn.borrow(partial(self._run_here, work)):
             self.post(work)
 
+    def ask(self, question: Callable[[], bool]) -> bool:
+        """Run `question` like `run` and return its answer; if the main thread is busy, only return False."""
+        answers: list[bool] = []
+        if not self._posted:
+            self._turn.borrow(partial(self._run_here, lambda: answers.append(question())))
+        return any(answers)
+
     def _run_here(self, work: Work) -> None:
         work()
         if self._turn.lasts_beyond(self._proceed()):

@@ -21,7 +21,7 @@ from flowctl.errors import Malformed
 from flowctl.model.flow import Plug, Socket, Task
 from flowctl.model.ids import CallId, RunId, derived_id
 from flowctl.model.joining import Arrival
-from flowctl.model.messages import Failure, Message
+from flowctl.model.messages import Failure, Message, Outgoing
 from flowctl.model.placement import Assignment
 
 log = logging.getLogger(__name__)
@@ -124,6 +124,18 @@ class Triage:
                 item.delivered = delivered
                 self._place(item, delivery, found)
         return found
+
+    def eager(self, step: Outgoing, flight: Mapping[Key, ActiveCall]) -> ActiveCall | None:
+        """Return the call for a step that was not published; None unless it can run here at once."""
+        if step.delay or step.queue not in self._routes or key_of(step.message) in flight:
+            return None
+        delivery = Delivery(
+            tag=(0, 0), queue=step.queue, message=step.message, redelivered=False, deliveries=0
+        )
+        for item in self.sort([delivery], flight, self._clock.monotonic()).run:
+            item.tags, item.unsent = [], step
+            return item
+        return None
 
     def _place(self, item: ActiveCall, delivery: Delivery, found: TriagedBatch) -> None:
         message = delivery.message

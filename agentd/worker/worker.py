@@ -41,6 +41,7 @@ from agentd.worker_timeouts import current
 from flowctl.broker.base import Broken, Delivery
 from flowctl.model.canvas import BOUND
 from flowctl.model.flow import Task
+from flowctl.model.messages import Outgoing
 from flowctl.model.placement import Assignment
 from flowctl.services.control import Control
 
@@ -48,6 +49,8 @@ log = logging.getLogger(__name__)
 
 TICK, IDLE_TICK = 0.5, 2.0
 """Seconds between ticks: after any event, and else."""
+EAGER_BELOW = 0.05
+"""Mean seconds of calls below which steps run eagerly; for longer ones the broker's time does not matter."""
 DRAIN_SECONDS, COMMIT_SECONDS = current().drain_timeout, 30.0
 
 
@@ -104,6 +107,7 @@ class Worker:
             control,
             CommitterCallbacks(
                 run=lambda items: post(lambda: self._ready.extend(items)),
+                run_step=lambda step: self._inbox.ask(partial(self._run_step, step)),
                 release=lambda items: run(lambda: self._release(items)),
                 trouble=lambda why: post(lambda: self._set_error("keeper", why)),
                 full=lambda queue: post(lambda: self._reporter.wait_for(queue)),
@@ -270,6 +274,18 @@ class Worker:
             self._refuse(found)
         if found.ended:
             self._on_ended([(item, cancelled(item, self._clock)) for item in found.ended])
+
+    def _run_step(self, step: Outgoing) -> bool:
+        """Accept the next step of a canvas without the broker, if it can start at once."""
+        pool, now = self._executors.pool, self._clock.monotonic()
+        is_open = self._prefetch and not (self._ready or self._is_stopping or self._rate.wait(now))
+        is_quick = self._executors.pace.mean < EAGER_BELOW and pool.choose(1, now, 0) is not None
+        item = self._triage.eager(step, self._in_flight) if is_open and is_quick else None
+        if item is not None:
+            self._idle.restart()
+            self._in_flight[key_of(item.message)] = item
+            self._ready.append(item)
+        return item is not None
 
     def _refuse(self, found: TriagedBatch) -> None:
         for _ in found.refused:
