@@ -128,6 +128,15 @@ class Broker(Protocol):
         """Like `publish`, without waiting: the future gets the result or error."""
         ...
 
+    def offer(self, outgoing: Outgoing) -> Outgoing | None:
+        """Try to give a message that expects a reply directly to a consumer, and wait for the confirm.
+
+        Return None if the consumer has replied to it or acknowledged it, or if it is durable. Else return the
+        message to publish, flagged as a repeat if the consumer may have received it. An early reply is passed
+        to the callback of `listen` in the calling thread.
+        """
+        ...
+
     def blocked(self) -> str:
         """Return why the broker refuses messages now, such as low memory; empty if it accepts them."""
         ...

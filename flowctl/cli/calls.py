@@ -116,7 +116,9 @@ def call(
             _show_ids(session, [(call_id, chosen) for call_id in ids])
             return
         times = timing.begin(control) if is_timed else None
-        pending = Requester(control).send(chosen, payloads, key=key, ids=ids, times=times)
+        pending = Requester(control).send(
+            chosen, payloads, key=key, ids=ids, times=times, will_wait=True
+        )
         answer = _await(session, control, pending, limit)
         with timing.shown(control, times):
             _print_answer(session, answer)

@@ -44,13 +44,17 @@ def publish(
 ) -> None:
     """Send messages, and return when they are durable; `meanwhile` is called before waiting for that.
 
+    With `meanwhile` the sender waits for a reply, so a single message is first offered to its consumer.
+
     Raises:
         PublishFailed: the queue refused some; `accepted` names those that it took.
     """
     control.may_write(Right.SEND, socket.network)
     outgoing = [Outgoing(queue=socket.queue, message=message, delay=delay) for message in made]
     try:
-        reasons, left = _sent(control, outgoing, meanwhile)
+        reasons, left = _sent(
+            control, _offered(control, outgoing) if meanwhile else outgoing, meanwhile
+        )
     except BrokerDenied:
         _refuse_without_right(control, socket.network)
         if not delay:
@@ -72,6 +76,14 @@ def publish(
         untold = reasons.keys() | {sent.message.id for sent in left}
         accepted = tuple(message.id for message in made if message.id not in untold)
         raise PublishFailed(reasons, accepted=accepted)
+
+
+def _offered(control: Control, outgoing: list[Outgoing]) -> list[Outgoing]:
+    """Offer a single message to its consumer; return what is left to publish."""
+    if len(outgoing) != 1:
+        return outgoing
+    left = control.broker.offer(outgoing[0])
+    return [] if left is None else [left]
 
 
 def _sent_again(

@@ -54,7 +54,8 @@ class Trips:
     def _take(self) -> list[tuple[str, float]]:
         clock = self._control.clock
         times = CallTimes(boot_id(), clock.monotonic())
-        pending = self._requester.send(self._socket, [calls.json_payload("1")], times=times)
+        payloads = [calls.json_payload("1")]
+        pending = self._requester.send(self._socket, payloads, times=times, will_wait=True)
         pending.wait(self._control, 60)
         times.ended = clock.monotonic()
         assert times.worker is not None, "the worker reported no times"

@@ -21,6 +21,7 @@ from flowctl.broker.embedded import queues as acts
 from flowctl.broker.embedded import rows as rows
 from flowctl.broker.embedded import sessions
 from flowctl.broker.embedded.delivery_thread import DeliveryThread
+from flowctl.broker.embedded.offer_sender import OfferSender
 from flowctl.broker.embedded.places import locate
 from flowctl.broker.embedded.reader import (
     Reader,
@@ -69,6 +70,7 @@ class EmbeddedBroker:
             self._path, self._writer, self._reader, self._clock, self._name
         )
         self._speaker = ReplySender()
+        self._offers = OfferSender(self._path, self._reader, self._clock)
         self._listener: ReplyListener | None = None
         self._listening = threading.Lock()
 
@@ -87,6 +89,12 @@ class EmbeddedBroker:
         """Like `publish`, without waiting."""
         posted, refused = encode_all(messages, _new_message)
         return self._writer.submit(partial(_post, posted, refused), time_left(30.0))
+
+    def offer(self, outgoing: Outgoing) -> Outgoing | None:
+        """Give a message directly to the only consumer of its queue; return what is left to publish."""
+        if (listener := self._listener) is None or outgoing.message.reply_to != listener.address:
+            return outgoing
+        return self._offers.offer(outgoing, lambda reply: listener.on_replies([reply]))
 
     def blocked(self) -> str:
         """Return that the disk is almost full, if it is."""
@@ -126,7 +134,8 @@ class EmbeddedBroker:
 
     def tell(self, answers: Sequence[Outgoing]) -> None:
         """Send replies to their addresses; those that cannot be delivered at once are lost."""
-        self._speaker.tell(answers)
+        if others := self._delivery.offers.reply(answers):
+            self._speaker.tell(others)
 
     def depth(self, queues: Iterable[str]) -> dict[str, Depth]:
         """Return the depths of these queues."""
@@ -220,6 +229,7 @@ class EmbeddedBroker:
         self._writer.close()
         self._reader.close()
         self._speaker.close()
+        self._offers.close()
         if self._listener is not None:
             self._listener.close()
 

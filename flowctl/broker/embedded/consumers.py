@@ -13,6 +13,7 @@ from functools import partial
 
 from flowctl.broker.base import Broken, Delivery, QueueSpec
 from flowctl.broker.embedded import queues, rows, sessions
+from flowctl.broker.embedded.offer_receiver import Offer, OfferReceiver
 from flowctl.broker.embedded.rows import Claimed, Transaction
 from flowctl.broker.embedded.writer import Writer
 from flowctl.errors import BrokerUnavailable, FlowError
@@ -37,6 +38,8 @@ class EmbeddedSubscription:
         self.held: set[int] = set()
         self.more = True
         """Whether its queues may hold messages that were not checked yet."""
+        self.is_claiming = False
+        """Whether a transaction claims messages for it."""
         self.closed = False
         self.calling = threading.RLock()
         """Held while a callback runs, so that none runs after `close`."""
@@ -45,6 +48,11 @@ class EmbeddedSubscription:
     def free(self) -> int:
         """Number of further messages that it may hold."""
         return 0 if self.closed else max(0, self.prefetch - len(self.held))
+
+    @property
+    def is_drained(self) -> bool:
+        """Whether it has received all messages of its queues of which it was notified."""
+        return not (self.more or self.is_claiming)
 
     def add(self, queues: Iterable[str]) -> None:
         """Consume from these queues as well; missing ones are looked up periodically."""
@@ -60,11 +68,11 @@ class EmbeddedSubscription:
 
     def ack(self, tags: Sequence[Tag]) -> None:
         """Acknowledge deliveries."""
-        self._home.end(self, tags, rows.remove_done)
+        self._home.end(self, tags, is_acknowledged=True)
 
     def nack(self, tags: Sequence[Tag]) -> None:
         """Return deliveries to their queues."""
-        self._home.end(self, tags, rows.release)
+        self._home.end(self, tags, is_acknowledged=False)
 
     def flush(self) -> None:
         """Wait until earlier acknowledgements and returns are written."""
@@ -81,8 +89,9 @@ class EmbeddedSubscription:
 class Consumers:
     """All consumers of a broker object; they share one session."""
 
-    def __init__(self, writer: Writer, wake: Callable[[], None]) -> None:
+    def __init__(self, writer: Writer, offers: OfferReceiver, wake: Callable[[], None]) -> None:
         self.writer = writer
+        self._offers = offers
         self._wake = wake
         self._lock = threading.RLock()
         self._subscriptions: dict[int, EmbeddedSubscription] = {}
@@ -148,18 +157,31 @@ class Consumers:
             self.writer.submit(_nothing, sync=False)
 
     def end(
-        self,
-        subscription: EmbeddedSubscription,
-        tags: Sequence[Tag],
-        act: Callable[[Transaction, int, Sequence[int]], None],
+        self, subscription: EmbeddedSubscription, tags: Sequence[Tag], *, is_acknowledged: bool
     ) -> None:
-        """Run `act` with those of these deliveries that are not void, without waiting."""
+        """Acknowledge or return those of these deliveries that are not void, without waiting."""
         with self._lock:
-            ids = [n for g, n in tags if g == self.generation and n in subscription.held]
-            subscription.held.difference_update(ids)
+            held = [n for g, n in tags if g == self.generation and n in subscription.held]
+            subscription.held.difference_update(held)
             session = self.session
-        if ids and session:
+        ids = self._offers.end(held, is_acknowledged=is_acknowledged)
+        # Also without rows, the transaction claims messages for the free places.
+        if session and (ids or (held and subscription.more)):
+            act = rows.remove_done if is_acknowledged else rows.release
             self.writer.submit(lambda tx: act(tx, session, ids), sync=False)
+
+    def hold(self, offer: Offer) -> EmbeddedSubscription | None:
+        """Accept an offer for a subscription with room; None if it would overtake other messages."""
+        with self._lock:
+            if self._outbox or not self.session or self.is_lost:
+                return None
+            for one in self._subscriptions.values():
+                if one.free and one.is_drained and offer.queue in one.queue_ids.values():
+                    one.held.add(offer.number)
+                    one.more = not one.free  # messages that arrive now are not claimed
+                    self._offers.accept(offer)
+                    return one
+        return None
 
     def close_one(self, subscription: EmbeddedSubscription) -> None:
         """Return the messages of a subscription and remove it."""
@@ -171,6 +193,7 @@ class Consumers:
             ids = list(subscription.held)
             subscription.held.clear()
             session = self.session
+        ids = self._offers.end(ids, is_acknowledged=False)
         self.writer.call(lambda tx: _close(tx, session, subscription, ids))
 
     def check_all_queues(self) -> bool:
@@ -258,13 +281,14 @@ class Consumers:
         with self._lock:
             wanted, generation = subscription.free, self.generation
             # Before claiming, so that a notification that arrives meanwhile is not lost.
-            subscription.more = False
+            subscription.more, subscription.is_claiming = False, True
             self._turn += 1
         claimed = rows.claim(tx, self.session, subscription.number, wanted, self._turn)
         tx.flush()
         if claimed:
             full = len(claimed) == wanted
             tx.after.append(partial(self._add_delivery, subscription, generation, claimed, full))
+        tx.after.append(partial(setattr, subscription, "is_claiming", False))
 
     def _add_delivery(
         self,

@@ -1,6 +1,6 @@
 """The thread that delivers messages of an embedded broker and keeps its session alive.
 
-It sleeps until messages arrive, a delayed message is due, or a second has passed. Each second it
+It sleeps until messages or offers arrive, a delayed message is due, or a second has passed. Each second it
 checks for dead or hung sessions and for deleted queues and files, so a lost notification only
 causes a delay.
 """
@@ -24,6 +24,7 @@ from flowctl.broker.base import Broken, Delivery
 from flowctl.broker.embedded import queues, rows, sessions
 from flowctl.broker.embedded.consumers import Consumers, EmbeddedSubscription
 from flowctl.broker.embedded.file import translate_errors
+from flowctl.broker.embedded.offer_receiver import Offer, OfferReceiver
 from flowctl.broker.embedded.reader import Reader, read_queues
 from flowctl.broker.embedded.rows import Claimed
 from flowctl.broker.embedded.wire import unpack
@@ -65,7 +66,8 @@ class DeliveryThread:
         self._wake_out, self._wake_in = socket.socketpair()
         self._wake_out.setblocking(False)
         self._wake_in.setblocking(False)
-        self.consumers = Consumers(writer, self.wake)
+        self.offers = OfferReceiver(writer, clock)
+        self.consumers = Consumers(writer, self.offers, self.wake)
         writer.claims = self.consumers.claim
         self._presence: sessions.Presence | None = None
         self._thread: threading.Thread | None = None
@@ -121,8 +123,10 @@ class DeliveryThread:
     def _run(self) -> None:
         try:
             while not self._closing:
-                self._sleep()
+                offers = self._sleep()
                 self._deliver()
+                for offer in offers:
+                    self._deliver_offer(offer)
                 if self._clock.monotonic() >= self._next_tick:
                     self._tick()
                 self._process_due()
@@ -133,24 +137,30 @@ class DeliveryThread:
             if not self._closing:
                 self._leave_presence()
 
-    def _sleep(self) -> None:
+    def _sleep(self) -> list[Offer]:
+        """Wait for something to do, and claim new messages; return the new offers."""
         poller = select.poll()
         poller.register(self._wake_out, select.POLLIN)
         if self._presence is not None:
             poller.register(self._presence.socket, select.POLLIN)
-        ready = dict(poller.poll(self._time_left() * 1000))
+        for descriptor in self.offers.descriptors():
+            poller.register(descriptor, select.POLLIN)
+        ready = dict(poller.poll(self._time_left(self.offers.write_due()) * 1000))
         # More than one read is rarely needed: the rest ends the next sleep at once.
         if ready.pop(self._wake_out.fileno(), None):
             self._wake_out.recv(4096)
+        # First, so that all messages that their senders published before are claimed now.
+        offers = self.offers.read(ready)
         if ready and self._heard():
             self._claiming = threading.get_ident()
             has_room = self.consumers.check_all_queues()
             self._claiming = 0
             if not has_room:
                 self._check_due()
+        return offers
 
-    def _time_left(self) -> float:
-        left = self._next_tick - self._clock.monotonic()
+    def _time_left(self, until: float) -> float:
+        left = min(self._next_tick, until) - self._clock.monotonic()
         due = self.consumers.due
         if due is not None and self._ripening is None:
             left = min(left, due - self._clock.now().timestamp())
@@ -165,10 +175,39 @@ class DeliveryThread:
 
     def _deliver(self) -> None:
         for subscription, generation, claimed in self.consumers.take():
-            batch = [_read(generation, one) for one in claimed]
-            with subscription.calling:
-                if not subscription.closed and generation == self.consumers.generation:
-                    _pass_on(subscription, batch)
+            # Their senders may have repeated offers, and the consumer acknowledges such duplicates.
+            self.offers.write_due()
+            self._pass_on(subscription, generation, [_read(generation, one) for one in claimed])
+
+    def _deliver_offer(self, offer: Offer) -> None:
+        generation = self.consumers.generation
+        if (subscription := self.consumers.hold(offer)) is None:
+            self.offers.decline(offer)
+            return
+        delivery = Delivery(
+            tag=(generation, offer.number),
+            queue=offer.queue,
+            message=offer.message,
+            redelivered=False,
+            deliveries=0,
+        )
+        self._pass_on(subscription, generation, [delivery])
+
+    def _pass_on(
+        self,
+        subscription: EmbeddedSubscription,
+        generation: int,
+        batch: Sequence[Delivery | Broken],
+    ) -> None:
+        with subscription.calling:
+            if subscription.closed or generation != self.consumers.generation:
+                return
+            try:
+                subscription.on_delivery(batch)
+            except Exception:  # noqa: BLE001 - the flow of all others must go on
+                _log.exception(
+                    "the callback failed; its messages are redelivered with the next session"
+                )
 
     def _tick(self) -> None:
         self._next_tick = self._clock.monotonic() + TICK
@@ -271,6 +310,7 @@ class DeliveryThread:
         self._leave_presence()
         with translate_errors(self._path):
             self._presence = presence = sessions.Presence(self._path)
+        self.offers.open(self._path, presence.id)
         self.consumers.entering = presence.id
         enter = partial(self.consumers.enter, session=presence.id, old=self._old, name=self._name)
         try:
@@ -282,6 +322,7 @@ class DeliveryThread:
         self._renewed_at = self._clock.monotonic()
 
     def _leave_presence(self) -> None:
+        self.offers.close()
         if self._presence is not None:
             self._presence.close()
             self._presence = None
@@ -289,13 +330,6 @@ class DeliveryThread:
     def _notify_all(self, connected: bool) -> None:
         for subscription in self.consumers.all():
             _notify(subscription, connected, self._why)
-
-
-def _pass_on(subscription: EmbeddedSubscription, batch: Sequence[Delivery | Broken]) -> None:
-    try:
-        subscription.on_delivery(batch)
-    except Exception:  # noqa: BLE001 - the flow of all others must go on
-        _log.exception("the callback failed; its messages are redelivered with the next session")
 
 
 def _notify(subscription: EmbeddedSubscription, connected: bool, why: str) -> None:

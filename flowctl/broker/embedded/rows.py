@@ -151,6 +151,18 @@ def insert(tx: Transaction, posted: Sequence[NewMessage]) -> dict[str, str]:
     return refused
 
 
+def insert_held(tx: Transaction, session: int, row: int, queue: QueueRow, new: NewMessage) -> None:
+    """Insert a message that was already delivered to a session, with the ID `row`."""
+    (place,) = tx.take_ids(1)
+    tx.execute(
+        "INSERT INTO message (id, queue, owner, seq, message_id, deliveries, expires_at)"
+        " VALUES (?, ?, ?, ?, ?, 1, ?)",
+        (row, queue.id, session, place, new.message_id, _expiry(tx, queue.spec)),
+    )
+    tx.execute("INSERT INTO content VALUES (?, ?, ?)", (row, new.properties, new.body))
+    tx.count("unacked", queue.id, 1)
+
+
 def claim(tx: Transaction, session: int, number: int, wanted: int, turn: int) -> list[Claimed]:
     """Claim up to `wanted` messages for a consumer, an equal share of each queue, oldest first."""
     queues = tx.execute(

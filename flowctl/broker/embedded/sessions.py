@@ -2,7 +2,8 @@
 
 A session locks a file beside the database: the kernel releases the lock when the process dies. A
 hung process keeps its lock, so there is a lease as well. Sleeping sessions are woken through
-datagram sockets named after them.
+datagram sockets named after them. Offers arrive on a socket beside the lock file, so only those who may
+write to the broker can send them.
 """
 
 from __future__ import annotations
@@ -11,8 +12,8 @@ import fcntl
 import os
 import socket
 import sqlite3
-from collections.abc import Iterable, Sequence
-from contextlib import suppress
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
@@ -25,6 +26,7 @@ from flowctl.model.ids import new_id
 LEASE = 10.0
 """Seconds without renewal after which a session counts as hung."""
 RENEW = 3.0
+_OFFERS = ".socket"
 
 
 class KnownSession(Struct, frozen=True, kw_only=True):
@@ -50,9 +52,9 @@ class Presence:
         self.socket.bind(_address(self.id))
 
     def close(self) -> None:
-        """Remove file and socket."""
+        """Remove files and socket."""
         self.socket.close()
-        self._file.unlink(missing_ok=True)
+        _remove_files(self._file)
         os.close(self._lock)
 
 
@@ -82,6 +84,31 @@ def sessions_folder(path: Path) -> Path:
 def lock_file(path: Path, session: int) -> Path:
     """Return the path of the file that this session keeps locked."""
     return sessions_folder(path) / f"{session:x}.lock"
+
+
+@contextmanager
+def offer_address(path: Path, session: int) -> Iterator[str]:
+    """Yield a short path of the socket for offers: the address of a socket is limited to 107 bytes."""
+    folder = os.open(sessions_folder(path), os.O_PATH | os.O_CLOEXEC)
+    try:
+        yield f"/proc/self/fd/{folder}/{session:x}{_OFFERS}"
+    finally:
+        os.close(folder)
+
+
+def listen_for_offers(path: Path, session: int) -> socket.socket:
+    """Return the listening socket for offers to this session."""
+    listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    try:
+        with offer_address(path, session) as address:
+            listener.bind(address)
+            Path(address).chmod(0o600)
+        listener.listen()
+    except OSError:
+        listener.close()
+        raise
+    listener.setblocking(False)
+    return listener
 
 
 def is_dead(path: Path, session: int) -> bool:
@@ -137,7 +164,7 @@ def remove_dead(tx: Transaction, path: Path, ids: Sequence[int]) -> None:
     """Return the messages of dead sessions and delete their records."""
     for session in ids:
         leave(tx, session)
-        tx.after.append(partial(lock_file(path, session).unlink, missing_ok=True))
+        tx.after.append(partial(_remove_files, lock_file(path, session)))
 
 
 def add_consumer(tx: Transaction, session: int, number: int, queues: Iterable[int]) -> None:
@@ -176,6 +203,15 @@ def has_work(connection: sqlite3.Connection, session: int) -> bool:
     return row is not None
 
 
+def only_consumer(connection: sqlite3.Connection, queue: str) -> int:
+    """Return the session that consumes a queue; 0 if there is none, or more than one."""
+    rows = connection.execute(
+        "SELECT c.session FROM consumer c JOIN queue q ON q.id = c.queue WHERE q.name = ? LIMIT 2",
+        (queue,),
+    ).fetchall()
+    return int(rows[0][0]) if len(rows) == 1 else 0
+
+
 def sessions_to_wake(tx: Transaction) -> list[int]:
     """Return the other sessions that consume the queues changed by this transaction."""
     if not tx.touched:
@@ -186,6 +222,11 @@ def sessions_to_wake(tx: Transaction) -> list[int]:
         (msgspec.json.encode(list(tx.touched)).decode(), tx.awake),
     )
     return [row[0] for row in rows.fetchall()]
+
+
+def _remove_files(lock: Path) -> None:
+    lock.with_suffix(_OFFERS).unlink(missing_ok=True)
+    lock.unlink(missing_ok=True)
 
 
 def _address(session: int) -> bytes:

@@ -115,6 +115,10 @@ class RabbitBroker:
         """Like `publish`, without waiting: the future gets the result or error."""
         return self._submit(messages, PUBLISH)
 
+    def offer(self, outgoing: Outgoing) -> Outgoing | None:
+        """Return the message: RabbitMQ delivers only what was published."""
+        return outgoing
+
     def blocked(self) -> str:
         """Return the alarm that keeps the broker from accepting messages; empty if there is none."""
         self._check_open()

@@ -1,0 +1,237 @@
+"""Receives the messages that senders offer to a session, and answers each offer once.
+
+An accepted message is delivered before it is in the file. It is confirmed when the consumer replies to it or
+acknowledges it. After `STORE_AFTER` it is written as a message that the session holds, and confirmed then. If
+it is returned before, or the session ends, the connection is closed and the sender publishes the message.
+"""
+
+from __future__ import annotations
+
+import logging
+import secrets
+import select
+import socket
+import threading
+from collections.abc import Iterable, Mapping, Sequence
+from concurrent.futures import Future
+from contextlib import suppress
+from functools import partial
+from itertools import count
+from math import inf
+from pathlib import Path
+
+import msgspec
+from msgspec import Struct
+
+from flowctl import decoding
+from flowctl.broker.embedded import rows, sessions
+from flowctl.broker.embedded.offer_sender import CONFIRMED, DECLINED, MAX_OFFERED
+from flowctl.broker.embedded.wire import pack, unpack
+from flowctl.broker.embedded.writer import Writer
+from flowctl.clock import Clock
+from flowctl.errors import BrokerUnavailable, FlowError, Malformed
+from flowctl.model.messages import Message, Outgoing
+
+STORE_AFTER = 0.01
+"""Seconds for which an accepted message stays in memory only."""
+MAX_CONNECTIONS = 64
+"""A further connection replaces the oldest one."""
+_FIRST_NUMBER = 1 << 62
+"""Offers have random row IDs above all that the file counts."""
+_OFFER = decoding.msgpack_decoder(tuple[str, bytes, bytes])
+
+_log = logging.getLogger(__name__)
+
+
+class Offer(Struct, eq=False):
+    """An offered message."""
+
+    number: int
+    """The number of its delivery, and the ID of its row if it is written."""
+    queue: str
+    message: Message
+    properties: bytes
+    connection: socket.socket | None
+    """None when the offer was answered."""
+    due: float = inf
+    """When it is written to the file."""
+
+
+class OfferReceiver:
+    """`end` and `reply` may be called from any thread, all other methods by the delivery thread."""
+
+    def __init__(self, writer: Writer, clock: Clock) -> None:
+        self._writer, self._clock = writer, clock
+        self._lock = threading.RLock()
+        self._session = 0
+        self._listener: socket.socket | None = None
+        self._connections: dict[int, socket.socket] = {}
+        self._buffer = memoryview(bytearray(MAX_OFFERED))
+        self._numbers = count(_FIRST_NUMBER + secrets.randbits(61))
+        self._unanswered: dict[tuple[str, str], Offer] = {}
+        """Accepted offers by reply address and ID of the message."""
+        self._unwritten: dict[int, Offer] = {}
+        """Accepted offers that are neither acknowledged nor in the file, by number."""
+
+    def open(self, path: Path, session: int) -> None:
+        """Listen for offers to a session; without a socket, senders publish all messages."""
+        self._session = session
+        try:
+            self._listener = sessions.listen_for_offers(path, session)
+        except OSError as error:
+            _log.debug("no socket for offers: %s", error)
+
+    def close(self) -> None:
+        """Close all connections, and forget the offers."""
+        with self._lock:
+            for descriptor in list(self._connections):
+                self._connections.pop(descriptor).close()
+            self._unanswered.clear()
+            self._unwritten.clear()
+        if self._listener is not None:
+            self._listener.close()
+            self._listener = None
+
+    def descriptors(self) -> list[int]:
+        """Return the sockets to wait for."""
+        return (
+            [self._listener.fileno(), *self._connections]
+            if self._listener
+            else [*self._connections]
+        )
+
+    def read(self, events: Mapping[int, int]) -> list[Offer]:
+        """Return the new offers, given the result of `poll`; each must be accepted or declined."""
+        offers = [self._read(fd, event) for fd, event in events.items() if fd in self._connections]
+        if self._listener is not None and self._listener.fileno() in events:
+            self._connect(self._listener)
+        return [offer for offer in offers if offer is not None]
+
+    def accept(self, offer: Offer) -> None:
+        """Record that an offer is delivered now."""
+        offer.due = self._clock.monotonic() + STORE_AFTER
+        with self._lock:
+            self._unanswered[_key(offer)] = self._unwritten[offer.number] = offer
+
+    def decline(self, offer: Offer) -> None:
+        """Let the sender publish the message."""
+        self._answer(offer, DECLINED)
+
+    def reply(self, replies: Sequence[Outgoing]) -> list[Outgoing]:
+        """Send the replies whose senders wait for the answer to an offer; return the others."""
+        others = []
+        with self._lock:
+            for reply in replies:
+                offer = self._unanswered.get((reply.queue, reply.message.id))
+                if offer is not None and (packet := _packet(reply.message)):
+                    self._answer(offer, packet)
+                else:
+                    others.append(reply)
+        return others
+
+    def end(self, numbers: Iterable[int], *, is_acknowledged: bool) -> list[int]:
+        """End the deliveries of offers that are only in memory; return the others."""
+        others = []
+        with self._lock:
+            for number in numbers:
+                if (offer := self._unwritten.pop(number, None)) is None:
+                    others.append(number)
+                else:
+                    self._answer(offer, CONFIRMED if is_acknowledged else b"")
+        return others
+
+    def write_due(self) -> float:
+        """Write the messages whose time in memory is over; return when to call this again."""
+        now, due = self._clock.monotonic(), inf
+        with self._lock:  # so that an acknowledgement is submitted after the row
+            for offer in list(self._unanswered.values()):
+                if offer.due <= now:
+                    self._write(offer)
+                due = min(due, offer.due)
+        return due
+
+    def _write(self, offer: Offer) -> None:
+        offer.due = inf
+        del self._unwritten[offer.number]
+        try:
+            written = self._writer.submit(partial(_insert, self._session, offer))
+        except BrokerUnavailable:
+            self._answer(offer, b"")
+        else:
+            written.add_done_callback(partial(self._on_written, offer))
+
+    def _on_written(self, offer: Offer, written: Future[bool]) -> None:
+        self._answer(offer, CONFIRMED if written.exception() is None and written.result() else b"")
+
+    def _answer(self, offer: Offer, packet: bytes) -> None:
+        """Answer an offer unless that was done; without a packet, end its connection."""
+        with self._lock:  # the descriptor must not be closed and reused meanwhile
+            connection, offer.connection = offer.connection, None
+            if connection is None:
+                return
+            if self._unanswered.get(_key(offer)) is offer:
+                del self._unanswered[_key(offer)]
+            with suppress(OSError):
+                if packet:
+                    connection.send(packet, socket.MSG_NOSIGNAL)
+                else:
+                    connection.shutdown(socket.SHUT_RDWR)
+
+    def _read(self, descriptor: int, event: int) -> Offer | None:
+        connection = self._connections[descriptor]
+        # A sender that has hung up publishes the message itself.
+        if not event & select.POLLHUP:
+            with suppress(OSError, msgspec.DecodeError, Malformed):
+                packet = self._buffer[: connection.recv_into(self._buffer)]
+                queue, properties, body = _OFFER.decode(packet)
+                message = unpack(properties, body)
+                return Offer(next(self._numbers), queue, message, properties, connection)
+        self._disconnect(descriptor)
+        return None
+
+    def _connect(self, listener: socket.socket) -> None:
+        try:
+            connection, _ = listener.accept()
+        except BlockingIOError:
+            return
+        except OSError as error:  # as without free descriptors; it would stay readable
+            _log.warning("no further offers are accepted: %s", error)
+            listener.close()
+            self._listener = None
+            return
+        connection.setblocking(False)
+        if len(self._connections) >= MAX_CONNECTIONS:
+            self._disconnect(next(iter(self._connections)))
+        self._connections[connection.fileno()] = connection
+
+    def _disconnect(self, descriptor: int) -> None:
+        with self._lock:
+            self._connections.pop(descriptor).close()
+
+
+def _key(offer: Offer) -> tuple[str, str]:
+    return offer.message.reply_to, offer.message.id
+
+
+def _packet(reply: Message) -> bytes:
+    try:
+        return msgspec.msgpack.encode((pack(reply), reply.body))
+    except FlowError:
+        return b""
+
+
+def _insert(session: int, offer: Offer, tx: rows.Transaction) -> bool:
+    """Write an offer as held by the session; return False if the session or the queue is gone."""
+    queue = tx.queue(offer.queue)
+    if queue is None or not sessions.is_present(tx, session):
+        return False
+    message = offer.message
+    new = rows.NewMessage(
+        queue=offer.queue,
+        message_id=message.id,
+        properties=offer.properties,
+        body=message.body,
+        delay=0.0,
+    )
+    rows.insert_held(tx, session, offer.number, queue, new)
+    return True
