@@ -182,6 +182,7 @@ def alone(figures: Figures) -> str:
         ("calls/s with `track: errors`", "track errors"),
         ("calls/s with `track: none`", "track none"),
         ("joined pairs/s, two workers", "pairs"),
+        ("100 successive calls that alternate between two processors, s", "deep, two processors"),
         ("commit in Postgres, median, ms", "one commit/p50"),
         ("commit in Postgres, 99th percentile, ms", "one commit/p99"),
         ("confirm of a quorum queue, median, ms", "one confirm/p50"),

@@ -13,7 +13,7 @@ from flowctl.broker.replies import MAX_BODY, read_reply, reply_message
 from flowctl.model.calls import Answer
 from flowctl.model.messages import Failure, Message, Outgoing
 from flowctl.model.states import CallStatus
-from tests.inbox import PATIENCE, Inbox, message, until
+from tests.inbox import PATIENCE, Inbox, consuming, message, until
 
 Connect = Callable[[], Broker]
 
@@ -124,3 +124,19 @@ def test_a_message_that_is_no_answer_is_none() -> None:
     assert read_reply(message()) is None
     assert read_reply(message(extra={"flowctl-status": "failed"}, body=b"[1]")) is None
     assert read_reply(message(extra={"flowctl-status": "odd"})) is None
+
+
+def test_an_offered_message_is_delivered_once_if_what_is_left_is_published(
+    connect: Connect, queue: str
+) -> None:
+    client, worker = connect(), connect()
+    address = client.listen(Ear().hear)
+    with consuming(worker, queue, ack=True) as inbox:
+        for number in range(20):
+            call = Outgoing(queue=queue, message=message(str(number), reply_to=address))
+            if left := client.offer(call):
+                client.publish([left])
+        inbox.wait_body("19")
+    assert list(dict.fromkeys(inbox.bodies())) == [str(number) for number in range(20)]
+    unflagged = [one.message.id for one in inbox.all if not one.message.again]
+    assert len(unflagged) == len(set(unflagged))

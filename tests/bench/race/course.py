@@ -260,6 +260,8 @@ def canvases(course: Course) -> None:
         "wide": partial(course.servers.wide, WIDE), "deep": partial(course.servers.deep, DEEP)
     }  # fmt: skip
     turn(course, OURS, ["steps"], acts)
+    both = ("steps", "other")
+    turn(course, OURS, both, {"deep, two processors": partial(course.servers.deep, DEEP, both)})
     for peer in course.those(CELERY, CELERY_REDIS, DBOS, HUEY, DASK, RAY):
         course.notes.take(f"{peer.name}/wide", partial(peer.timed, "wide", WIDE))
     for peer in course.those(CELERY, CELERY_REDIS, DBOS, TASKIQ, HUEY, DASK, RAY):

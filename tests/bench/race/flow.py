@@ -56,6 +56,7 @@ def recipe(marks: Path) -> str:
         _processor(marks, "pair", "{pair: pair}", cpus=2, host=""),
         _processor(marks, "naps", "{nap: nap}", cpus=WORKERS, host=""),
         _processor(marks, "steps", "{through: through, total: total, more: more}"),
+        _processor(marks, "other", "{more: more}"),
         _processor(marks, "burn1", "{burn: burn}"),
         _processor(marks, "burn2", "{burn: burn}", cpus=2),
         _processor(marks, "grow", "{nap: nap}"),
@@ -182,14 +183,14 @@ class FlowSystem:
     def wide(self, count: int) -> float:
         """Return the seconds of a fan-out to so many calls, and one that gets all results."""
         with self.flow() as flow:
-            return _seconds(
-                lambda: funnel([flow.steps.through] * count, flow.steps.total)(1), count
-            )
+            branches = [flow.steps.through] * count
+            return _seconds(flow, lambda: funnel(branches, flow.steps.total)(1), count)
 
-    def deep(self, count: int) -> float:
-        """Return the seconds of so many calls one after the other."""
+    def deep(self, count: int, processors: Sequence[str] = ("steps",)) -> float:
+        """Return the seconds of so many calls one after the other; the processors take turns."""
         with self.flow() as flow:
-            return _seconds(lambda: pipeline(*[flow.steps.more] * count)(0), count)
+            steps = [flow[processors[n % len(processors)]].more for n in range(count)]
+            return _seconds(flow, lambda: pipeline(*steps)(0), count)
 
     def sent(self, count: int) -> float:
         """Return confirmed sends a second from Python, to a processor that rests."""
@@ -264,7 +265,9 @@ def _spent(act: Callable[[], object]) -> float:
     return time.perf_counter() - began
 
 
-def _seconds(act: Callable[[], object], result: int) -> float:
+def _seconds(flow: Flow, act: Callable[[], object], result: int) -> float:
+    """Return the seconds of `act` after a first call, which connects; the other systems do the same."""
+    flow.steps.through(0)
     began = time.perf_counter()
     assert act() == result
     return time.perf_counter() - began

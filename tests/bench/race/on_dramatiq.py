@@ -57,3 +57,4 @@ def trips(count):
 if __name__ == "__main__":
     VERBS = (send, flows, naps, trips)
     {verb.__name__: verb for verb in VERBS}[sys.argv[1]](*sys.argv[2:])
+    broker.close()  # without confirms, the last messages could be lost with the connection

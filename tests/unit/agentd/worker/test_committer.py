@@ -74,7 +74,7 @@ def keeper(traffic: Traffic, done: Event, ticks: SimpleQueue[str]) -> Iterator[C
     ignore: Any = lambda *_: None  # noqa: E731
     told = CommitterCallbacks(
         run=ignore, release=lambda _: done.set(), trouble=ignore, full=ignore, tick=lambda: ticks.put("tick"),
-        pace=lambda: AGES,
+        pace=lambda: AGES, run_step=ignore,
     )  # fmt: skip
     made = Committer(control, told, "w1", consumer)
     made.start()

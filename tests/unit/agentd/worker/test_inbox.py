@@ -52,3 +52,16 @@ def test_work_does_not_overtake_posted_work() -> None:
     inbox.wait(lambda: elsewhere(submit), UNTIL)
     inbox.run_posted()
     assert seen == [1, 2]
+
+
+def test_a_question_is_answered_only_while_the_main_thread_waits() -> None:
+    answers: list[bool] = []
+    inbox = Inbox(lambda: None, lambda: UNTIL)
+
+    def ask() -> None:
+        answers.extend([inbox.ask(lambda: True), inbox.ask(lambda: False)])
+
+    inbox.wait(lambda: elsewhere(ask), UNTIL)
+    elsewhere(ask)
+    assert answers == [True, False, False, False]
+    assert not inbox

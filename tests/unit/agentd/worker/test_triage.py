@@ -13,6 +13,7 @@ from flowctl.clock import SystemClock
 from flowctl.model.calls import Answer
 from flowctl.model.fleet import Deployment
 from flowctl.model.ids import alone
+from flowctl.model.messages import Outgoing
 from flowctl.model.placement import Assignment
 from flowctl.model.states import CallStatus, DeploymentStatus, Desired
 from tests.flows import NET, RECORD, delivery, item, plug, processor, route, socket
@@ -155,3 +156,27 @@ def test_what_comes_from_a_queue_that_was_just_unbound_goes_back() -> None:
     found = intake().sort([broken, delivery(2, queue="shop.gone.rows")], {})
     assert not found.calls
     assert found.unbound == [(1, 1), (1, 2)]
+
+
+def test_an_eager_step_holds_the_first_delivery_of_its_message() -> None:
+    triage, published = intake(), delivery(1, again=True)
+    step = Outgoing(queue=published.queue, message=delivery(1).message)
+    eager = triage.eager(step, {})
+    assert eager is not None
+    assert (eager.tags, eager.unsent) == ([], step)
+    flight = {("c1", 1): eager}
+    assert triage.eager(step, flight) is None
+    assert triage.sort([published, delivery(2, call_id="c1")], flight).duplicates == [(1, 2)]
+    assert (eager.tags, eager.unsent) == ([(1, 1)], None)
+
+
+def test_a_step_that_cannot_run_here_at_once_is_not_eager() -> None:
+    queue, message = delivery().queue, delivery().message
+    steps = [
+        Outgoing(queue="shop.store.save", message=message),
+        Outgoing(queue=queue, message=message, delay=1.0),
+        Outgoing(queue=queue, message=delivery(hops=MAX_HOPS + 1).message),
+        Outgoing(queue=queue, message=message).repeated(),
+    ]
+    assert [intake().eager(step, {}) for step in steps] == [None] * len(steps)
+    assert intake(message.run_id).eager(Outgoing(queue=queue, message=message), {}) is None

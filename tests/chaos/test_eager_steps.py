@@ -1,0 +1,162 @@
+"""Steps that a worker runs without the broker: each runs once, and none is lost with its worker."""
+
+import json
+import os
+import signal
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from itertools import count
+from sqlite3 import connect
+
+import pytest
+
+from flowctl import Flow, pipeline
+from flowctl.model.call_queries import CallFilter
+from tests.chaos.pairs import pair
+from tests.cluster import Cluster, until
+from tests.inbox import depth
+
+pytestmark = pytest.mark.process
+
+CODE = """
+import os, time
+
+def more(number):
+    with open(os.environ["JOURNAL"], "a") as journal:
+        journal.write(f"{number}\\n")
+    return number + 1
+
+def gate(number):
+    more(number)
+    while not os.path.exists(f"{os.environ['JOURNAL']}.{number}"):
+        time.sleep(0.01)
+    return number + 1
+"""
+
+
+class Network:
+    """One processor with a short step, and one that waits until the test lets it pass."""
+
+    def __init__(self, cluster, control, flow):
+        self.cluster, self.control, self.flow = cluster, control, flow
+        self.journal = cluster.home / "journal"
+        self.journal.touch()
+        sockets = {"more": "more", "gate": "gate"}
+        processor = {"source": {"code": CODE}, "cpus": 2, "host": "a1", "sockets": sockets}
+        processor["env"] = {"JOURNAL": str(self.journal)}
+        recipe = {"version": 1, "network": "eager", "processors": {"p": processor}}
+        (cluster.home / "recipe.yaml").write_text(json.dumps(recipe))
+        cluster.flowctl("apply", str(cluster.home / "recipe.yaml"), "-y", "--wait")
+
+    def started(self):
+        return [int(line) for line in self.journal.read_text().split()]
+
+    def let_pass(self, number):
+        self.journal.with_name(f"journal.{number}").touch()
+
+    def worker(self):
+        (worker,) = self.cluster.workers(self.control)
+        return worker
+
+    def kill_worker(self):
+        os.kill(self.worker().pid, signal.SIGKILL)
+
+    def unsent(self):
+        return self.control.store.traffic.unsent(self.control.clock.now(), 10)
+
+    def depth(self, socket):
+        return depth(self.control.broker, f"eager.p.{socket}")
+
+    def published(self):
+        """Return the number of messages that were written to the embedded broker."""
+        with closing(connect(self.control.broker._path)) as file:
+            return file.execute("SELECT next_id FROM counter").fetchone()[0]
+
+
+def opened(cluster):
+    with (
+        cluster.control() as control,
+        Flow("eager", state=control.settings.state, broker=control.settings.broker) as flow,
+    ):
+        yield Network(cluster, control, flow)
+
+
+@pytest.fixture
+def network(name, servers, tmp_path):
+    with pair(name, tmp_path, servers) as (cluster, _):
+        yield from opened(cluster)
+
+
+@pytest.fixture
+def embedded(tmp_path):
+    cluster = Cluster(tmp_path)
+    try:
+        yield from opened(cluster.start())
+    finally:
+        cluster.stop()
+
+
+@pytest.fixture
+def threads():
+    pool = ThreadPoolExecutor()
+    yield pool
+    pool.shutdown(wait=False)
+
+
+def held_eagerly(network, threads):
+    """Return a pipeline whose gate runs without a delivery, and the input of the gate."""
+    steps = [*[network.flow.p.more] * 100, network.flow.p.gate, network.flow.p.more]
+    for first in count(0, 1000):
+        assert first < 10_000, "no step ran eagerly"
+        result = threads.submit(pipeline(*steps), first)
+        until(lambda first=first: first + 100 in network.started(), "the gate is reached")
+        if not network.depth("gate").unacked:
+            return result, first + 100
+        network.let_pass(first + 100)
+        result.result(90)
+    raise AssertionError
+
+
+def test_steps_in_one_worker_are_recorded_but_not_published(embedded):
+    before = embedded.published()
+    assert pipeline(*[embedded.flow.p.more] * 200)(0) == 200
+    assert embedded.published() - before < 150
+    assert embedded.started() == list(range(200))
+    assert embedded.control.store.traffic.calls(CallFilter(socket="p.more"))[1] == 200
+    until(lambda: not embedded.unsent(), "the outbox is empty")
+
+
+@pytest.mark.parametrize("is_killed", [False, True])
+def test_a_long_eager_step_holds_the_message_that_the_scheduler_publishes(
+    embedded, threads, is_killed
+):
+    result, number = held_eagerly(embedded, threads)
+    until(lambda: embedded.depth("gate").unacked and not embedded.unsent(), "it is delivered")
+    if is_killed:
+        embedded.kill_worker()
+    embedded.let_pass(number)
+    assert result.result(90) == number + 2
+    assert embedded.started().count(number) == 1 + is_killed
+    until(lambda: not embedded.depth("gate").unacked, "it is acknowledged")
+
+
+def test_a_pipeline_continues_after_its_worker_was_killed(network, threads):
+    steps = [*[network.flow.p.more] * 50, network.flow.p.gate, network.flow.p.more]
+    result = threads.submit(pipeline(*steps), 0)
+    until(lambda: 50 in network.started(), "the gate is reached")
+    network.kill_worker()
+    network.let_pass(50)
+    assert result.result(90) == 52
+    assert network.started() == [*range(51), 50, 51]
+
+
+@pytest.mark.parametrize(("halt", "resume"), [("pause", "resume"), ("stop", "start")])
+def test_a_halted_processor_runs_no_further_steps(embedded, threads, halt, resume):
+    result, number = held_eagerly(embedded, threads)
+    embedded.cluster.flowctl(halt, "eager/p")
+    until(lambda: embedded.worker().status != "running", "the worker knows")
+    embedded.let_pass(number)
+    until(lambda: embedded.depth("more").ready, "the next step is published")
+    assert embedded.started()[-1] == number
+    embedded.cluster.flowctl(resume, "eager/p")
+    assert result.result(90) == number + 2

@@ -1,0 +1,227 @@
+"""Messages that a sender gives directly to a consumer of the embedded broker."""
+
+import signal
+import sqlite3
+import stat
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+
+import pytest
+
+from flowctl.broker.base import Depth, QueueSpec
+from flowctl.broker.embedded import offer_receiver, offer_sender, sessions
+from flowctl.broker.embedded.broker import EmbeddedBroker
+from flowctl.clock import within
+from flowctl.model.messages import Outgoing
+from tests.inbox import PATIENCE, consuming, depth, message, publish, until, until_ready
+from tests.programs import Program
+
+
+@pytest.fixture(autouse=True)
+def patient(monkeypatch):
+    """Neither end gives up early on a busy machine, and each offer is tried."""
+    monkeypatch.setattr(offer_sender, "PATIENCE", PATIENCE)
+    monkeypatch.setattr(offer_sender, "BUSY_PAUSE", 0.0)
+    monkeypatch.setattr(offer_receiver, "STORE_AFTER", PATIENCE)
+
+
+@pytest.fixture
+def path(tmp_path):
+    """Longer than the address of a socket may be."""
+    return tmp_path / ("long" * 30) / "broker.db"
+
+
+@pytest.fixture
+def worker(path):
+    with closing(EmbeddedBroker(path, name="worker")) as broker:
+        broker.declare([QueueSpec(name="q")])
+        yield broker
+
+
+class Sender:
+    def __init__(self, path, threads):
+        self.broker = EmbeddedBroker(path, name="sender")
+        self.replies = []
+        self.address = self.broker.listen(self.replies.extend)
+        self._threads = threads
+
+    def call(self, body="1", **fields):
+        return Outgoing(queue="q", message=message(body, reply_to=self.address, **fields))
+
+    def offer_soon(self, outgoing):
+        """Offer until the consumer does not decline, as it does while it looks at its queues."""
+
+        def offer():
+            answers = []
+            until(lambda: answers.append(self.broker.offer(outgoing)) or answers[-1] != outgoing)
+            return answers[-1]
+
+        return self._threads.submit(offer)
+
+
+@pytest.fixture
+def sender(path):
+    with ThreadPoolExecutor(80) as threads:
+        made = Sender(path, threads)
+        yield made
+        made.broker.close()
+
+
+def written(path):
+    with closing(sqlite3.connect(path)) as file:
+        return file.execute("SELECT next_id - 1 FROM counter").fetchone()[0]
+
+
+def reply_to(delivery):
+    asked = delivery.message
+    return Outgoing(queue=asked.reply_to, message=message(asked.body + b"!", id=asked.id))
+
+
+def test_the_reply_confirms_a_message_that_is_never_written(path, worker, sender):
+    call = sender.call()
+    with consuming(worker, "q") as inbox:
+        offered = sender.offer_soon(call)
+        (delivery,) = inbox.wait(1)
+        assert (delivery.message, delivery.redelivered) == (call.message, False)
+        assert not offered.done()
+        worker.tell([reply_to(delivery)])
+        assert offered.result(PATIENCE) is None
+        assert [reply.body for reply in sender.replies] == [b"1!"]
+    assert (written(path), depth(worker, "q")) == (0, Depth())
+
+
+def test_an_acknowledgement_confirms_it(path, worker, sender):
+    with consuming(worker, "q", ack=True) as inbox:
+        assert sender.offer_soon(sender.call()).result(PATIENCE) is None
+    assert (inbox.bodies(), sender.replies, written(path)) == (["1"], [], 0)
+
+
+@pytest.mark.parametrize("is_acknowledged", [True, False])
+def test_a_longer_call_is_written_as_a_delivered_message(
+    worker, sender, monkeypatch, is_acknowledged
+):
+    monkeypatch.setattr(offer_receiver, "STORE_AFTER", 0.01)
+    with consuming(worker, "q") as inbox:
+        assert sender.offer_soon(sender.call()).result(PATIENCE) is None
+        assert depth(sender.broker, "q") == Depth(unacked=1, consumers=1)
+        (delivery,) = inbox.wait(1)
+        worker.tell([reply_to(delivery)])
+        until(lambda: sender.replies, "the reply arrives")
+        if is_acknowledged:
+            inbox.ack_all()
+    assert depth(worker, "q") == Depth(ready=0 if is_acknowledged else 1)
+    if not is_acknowledged:
+        with consuming(worker, "q") as inbox:
+            (again,) = inbox.wait(1)
+        assert (again.message, again.redelivered) == (delivery.message, True)
+
+
+@pytest.mark.parametrize("end", ["nack", "close", "close the broker"])
+def test_a_returned_message_is_left_to_its_sender_as_a_repeat(worker, sender, end):
+    call = sender.call()
+    with consuming(worker, "q") as inbox:
+        offered = sender.offer_soon(call)
+        (delivery,) = inbox.wait(1)
+        if end == "nack":
+            inbox.subscribed().nack([delivery.tag])
+            offered.result(PATIENCE)
+        elif end == "close the broker":
+            worker._delivery.close()
+            offered.result(PATIENCE)
+    assert offered.result(PATIENCE) == call.repeated()
+    assert depth(sender.broker, "q") == Depth()
+
+
+@pytest.fixture
+def program(path, worker):
+    holder = Program("hold", f"embedded://{path}", "q", "10")
+    until(lambda: depth(worker, "q").consumers, "it consumes")
+    yield holder
+    holder.kill()
+
+
+def test_a_confirmed_message_survives_its_consumer(path, worker, sender, program):
+    assert sender.offer_soon(sender.call()).result(PATIENCE) is None
+    (socket,) = sessions.sessions_folder(path).glob("*.socket")
+    assert stat.S_IMODE(socket.stat().st_mode) == 0o600
+    program.kill()
+    until_ready(worker, "q", 1)
+    assert not socket.exists()
+    call = sender.call()
+    assert sender.broker.offer(call) == call
+
+
+def test_a_hung_consumer_drops_the_offer_that_its_sender_gave_up(sender, program, monkeypatch):
+    monkeypatch.setattr(offer_sender, "PATIENCE", 0.1)
+    program.signal(signal.SIGSTOP)
+    call = sender.call("given up")
+    assert sender.broker.offer(call) == call.repeated()
+    program.signal(signal.SIGCONT)
+    for number in range(3):
+        publish(sender.broker, "q", 1, number)
+        program.wait_lines("got", number + 1)
+    assert program.said("got") == ["0", "1", "2"]
+
+
+def test_an_offer_never_overtakes_a_published_message(worker, sender):
+    accepted = 0
+    with consuming(worker, "q", ack=True) as inbox:
+        for number in range(0, 400, 2):
+            publish(sender.broker, "q", 1, number)
+            left = sender.broker.offer(sender.call(str(number + 1)))
+            sender.broker.publish([left] if left else [])
+            accepted += left is None
+        inbox.wait(400)
+    assert inbox.bodies() == [str(number) for number in range(400)]
+    assert accepted
+
+
+def test_offers_count_against_the_prefetch(worker, sender):
+    with consuming(worker, "q", prefetch=1) as inbox:
+        first, second = sender.offer_soon(sender.call("1")), sender.call("2")
+        inbox.wait(1)
+        assert sender.broker.offer(second) == second
+        worker.publish([second])
+        assert depth(worker, "q").ready == 1
+        inbox.ack_all()
+        assert first.result(PATIENCE) is None
+        inbox.subscribed().flush()
+        assert depth(worker, "q").ready == 0
+
+
+def test_what_cannot_be_offered_is_left_unchanged(worker, sender):
+    calls = [
+        sender.call(keyed=True),
+        sender.call(again=True),
+        sender.call("x" * offer_sender.MAX_OFFERED),
+        Outgoing(queue="q", message=sender.call().message, delay=1.0),
+        Outgoing(queue="q", message=message()),
+        Outgoing(queue="missing", message=sender.call().message),
+    ]
+    with consuming(worker, "q", ack=True) as inbox:
+        assert sender.offer_soon(sender.call("first")).result(PATIENCE) is None
+        assert [sender.broker.offer(call) for call in calls] == calls
+        with within(1.0):  # too little time to publish it afterwards
+            assert sender.broker.offer(sender.call()) is not None
+    assert inbox.bodies() == ["first"]
+
+
+def test_nothing_is_offered_to_one_of_several_consumers(worker, sender, program):
+    call = sender.call()
+    with consuming(worker, "q", ack=True):
+        assert sender.broker.offer(call) == call
+
+
+def test_more_senders_than_connections_lose_nothing(worker, sender):
+    def send(number):
+        if left := sender.broker.offer(sender.call(str(number))):
+            sender.broker.publish([left])
+
+    count = offer_receiver.MAX_CONNECTIONS + 10
+    with consuming(worker, "q", prefetch=1000) as inbox, ThreadPoolExecutor(count) as threads:
+        sent = [threads.submit(send, number) for number in range(count)]
+        until(lambda: len(set(inbox.bodies())) == count, "all are delivered")
+        until(lambda: inbox.ack_all() or all(each.done() for each in sent), "all are confirmed")
+    assert [each.result() for each in sent] == [None] * count
+    unflagged = [one.message.body for one in inbox.all if not one.message.again]
+    assert len(unflagged) == len(set(unflagged))
