@@ -10,13 +10,14 @@ import sys
 import tempfile
 from pathlib import Path
 
+from tests.chaos.awaited import CALLS
 from tests.chaos.canvases import CANVASES
 from tests.chaos.joins import JOINED
 from tests.chaos.messages import MESSAGES
 from tests.chaos.pairs import PAIRS, pair
 from tests.chaos.runner import wreak
 
-MODES = {"messages": MESSAGES, "canvases": CANVASES, "joins": JOINED}
+MODES = {"messages": MESSAGES, "calls": CALLS, "canvases": CANVASES, "joins": JOINED}
 """What flows while things are killed."""
 
 

@@ -1,6 +1,6 @@
 """Kills things while something flows, then counts. `make chaos SECONDS=60 SEED=n`.
 
-What flows is a `Trial`: messages, joins or canvases.
+What flows is a `Trial`: messages, awaited calls, joins or canvases.
 """
 
 from __future__ import annotations

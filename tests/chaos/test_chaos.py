@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.chaos.awaited import CALLS
 from tests.chaos.messages import MESSAGES
 from tests.chaos.pairs import Servers, pair
 from tests.chaos.runner import wreak
@@ -22,4 +23,13 @@ def test_nothing_is_lost_whatever_is_killed(
     assert not verdict.lost, verdict.sentence()
     assert not verdict.doubled, verdict.sentence()
     assert not verdict.wrong, verdict.sentence()
+    assert verdict.accepted > 0
+
+
+@pytest.mark.slow
+@pytest.mark.process
+def test_no_offered_call_is_lost_whatever_is_killed(tmp_path: Path) -> None:
+    with pair("embedded", tmp_path) as (cluster, _):
+        verdict = wreak(CALLS, cluster, seconds=300, kills=12, pause=0.7, seed=20261226)
+    assert (verdict.lost, verdict.doubled, verdict.wrong) == ([], [], []), verdict.sentence()
     assert verdict.accepted > 0

@@ -1,0 +1,42 @@
+"""Calls whose sender waits for the reply, so that the embedded broker offers them to the worker."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+from flowctl.errors import PublishFailed, Unavailable
+from flowctl.model.ids import CallId, new_id
+from flowctl.services import calls, sockets
+from flowctl.services.control import Control
+from flowctl.services.replies import Requester
+from tests.chaos import messages
+
+
+def recipe(journal: Path, cpus: int) -> str:
+    """Return the three stages of messages, the first one with a single worker."""
+    return messages.recipe(journal, cpus).replace("  one:\n", "  one:\n    host: a1\n")
+
+
+class Calls(messages.Batches):
+    """Calls the first stage with one number at a time, and notes what was confirmed."""
+
+    noun = "calls"
+
+    def __init__(self, control: Control, rate: float) -> None:
+        super().__init__(control, rate, batch=1)
+        self._requester = Requester(control)
+        self._socket = sockets.find(control, "chaos/one.step")
+
+    def send(self, turn: int) -> None:
+        """Send one call."""
+        call_id, payloads = CallId(new_id()), [calls.json_payload(str(turn))]
+        try:
+            self._requester.send(self._socket, payloads, ids=[call_id], will_wait=True)
+        except (PublishFailed, Unavailable):
+            self.sent.unknown[call_id] = turn
+        else:
+            self.sent.accepted[call_id] = turn
+
+
+CALLS = replace(messages.MESSAGES, rate=300.0, recipe=recipe, producer=Calls)
