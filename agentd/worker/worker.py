@@ -34,10 +34,10 @@ from agentd.worker.long_calls import LongCalls
 from agentd.worker.outcomes import cancelled
 from agentd.worker.rate import TokenBucket
 from agentd.worker.routing import CallEnd
+from agentd.worker.shutdown import Shutdown
 from agentd.worker.status_report import StatusReporter, is_paused, snapshot
 from agentd.worker.triage import Key, Triage, TriagedBatch, key_of
 from agentd.worker.wakeup import Wakeup
-from agentd.worker_timeouts import current
 from flowctl.broker.base import Broken, Delivery
 from flowctl.model.canvas import BOUND
 from flowctl.model.flow import Task
@@ -51,7 +51,7 @@ TICK, IDLE_TICK = 0.5, 2.0
 """Seconds between ticks: after any event, and else."""
 EAGER_BELOW = 0.05
 """Mean seconds of calls below which steps run eagerly; for longer ones the broker's time does not matter."""
-DRAIN_SECONDS, COMMIT_SECONDS = current().drain_timeout, 30.0
+COMMIT_SECONDS = 30.0
 
 
 class Worker:
@@ -91,7 +91,7 @@ class Worker:
         self._is_crowded = False
         """Whether calls with complete gathers wait while every executor is in a long call."""
         self._tasks: tuple[Task, ...] = ()
-        self._deadline, self._was_told_to_stop = inf, False
+        self._shutdown = Shutdown(self._clock, self._tick_now)
         self._next_tick, self._recall_at, self._prefetch = 0.0, inf, 0
         self._watcher = AssignmentWatcher(
             control,
@@ -120,11 +120,9 @@ class Worker:
 
     def stop(self) -> None:
         """Finish running calls, return the others, then exit; a second call exits at once."""
-        self._stop_within(0.0 if self._was_told_to_stop else DRAIN_SECONDS)
-        self._was_told_to_stop = True
+        self._shutdown.request()
 
-    def _stop_within(self, seconds: float) -> None:
-        self._deadline = min(self._deadline, self._clock.monotonic() + seconds)
+    def _tick_now(self) -> None:
         self._next_tick = 0.0
         self._wakeup.ring()
 
@@ -132,7 +130,7 @@ class Worker:
         """Serve until stopped; return the exit status."""
         self._report()
         self._committer.start()
-        while not self._is_over():
+        while not self._shutdown.is_complete(self._executors.running):
             self._run_once()
         self._close()
         return 0
@@ -211,7 +209,7 @@ class Worker:
         self._assignment = assignment
         if assignment is None:
             log.info("the deployment was deleted")
-            self._stop_within(DRAIN_SECONDS)  # no `stop`: that of its agent would be the second
+            self._shutdown.begin()  # no `stop`: that of its agent would be the second
             return
         self._triage.assign(assignment)
         self._builtin.assign(assignment.processor.spec, assignment.sockets)
@@ -278,7 +276,8 @@ class Worker:
     def _run_step(self, step: Outgoing) -> bool:
         """Accept the next step of a canvas without the broker, if it can start at once."""
         pool, now = self._executors.pool, self._clock.monotonic()
-        is_open = self._prefetch and not (self._ready or self._is_stopping or self._rate.wait(now))
+        is_held = self._ready or self._shutdown.has_begun or self._rate.wait(now)
+        is_open = self._prefetch and not is_held
         is_quick = self._executors.pace.mean < EAGER_BELOW and pool.choose(1, now, 0) is not None
         item = self._triage.eager(step, self._in_flight) if is_open and is_quick else None
         if item is not None:
@@ -348,12 +347,13 @@ class Worker:
         is_busy = self._in_flight or not self._executors.pool.is_idle or self._rate.wait(now)
         if self._idle.is_over(self._assignment, is_free=not (is_busy or self._reporter.trouble)):
             self._reporter.is_idle = True
-            self._stop_within(DRAIN_SECONDS)
+            self._shutdown.begin()
 
     def _set_prefetch(self) -> None:
         mine = self._assignment
         closed = mine is None or mine.processor.closed or is_paused(mine)
-        idle = self._handover.check() or closed or self._is_stopping or bool(self._reporter.reason)
+        is_ending = self._shutdown.has_begun
+        idle = self._handover.check() or closed or is_ending or bool(self._reporter.reason)
         stuck, running = self._executors.is_stuck(), self._executors.running()
         # A claimed call is acknowledged, so the broker does not count it, though its executor is busy.
         held = max(0, self._executors.window() - sum(item.claimed for item in running))
@@ -375,7 +375,8 @@ class Worker:
 
     def _report(self) -> None:
         now, pool = self._clock.monotonic(), self._executors.pool
-        self._reporter.write(snapshot(pool, self._assignment, now, is_draining=self._is_stopping))
+        is_draining = self._shutdown.has_begun
+        self._reporter.write(snapshot(pool, self._assignment, now, is_draining=is_draining))
 
     def _set_error(self, source: str, why: str) -> None:
         if self._reporter.trouble_of(source, why):
@@ -388,14 +389,6 @@ class Worker:
         else:  # the broker redelivers everything, perhaps to other workers
             self._give_back()
             self._committer.lease(call for e in self._executors.pool for call in e.calls)
-
-    @property
-    def _is_stopping(self) -> bool:
-        return self._deadline < inf
-
-    def _is_over(self) -> bool:
-        is_due = self._clock.monotonic() >= self._deadline
-        return self._is_stopping and (is_due or not self._executors.running())
 
     def _close(self) -> None:
         self._set_prefetch()
