@@ -75,7 +75,8 @@ class Calls:
             _refuse_impossible(socket, kind, has_input=bool(body) or payloads[0].body != b"null")
             if is_async:
                 return PendingCall(calls.send(self._session.control, socket, payloads, key=key))
-            return self._session.requester.send(socket, payloads, key=key)
+            requester = self._session.requester
+            return requester.send(socket, payloads, key=key, will_wait=requester.is_idle)
 
         seconds = self._patience(preference)
         with within(seconds):

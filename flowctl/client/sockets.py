@@ -66,7 +66,7 @@ class Socket(PatternPart):
             InvalidInput: the value cannot be converted to JSON.
         """
         with within(timeout):
-            return self._send_awaited(value, named, key, will_wait=True).result(timeout)
+            return self._send_awaited(value, named, key, may_block=True).result(timeout)
 
     async def acall(
         self,
@@ -88,12 +88,11 @@ class Socket(PatternPart):
             return await handle.aresult(timeout)
 
     def _send_awaited(
-        self, value: object, named: dict[str, object], key: str, *, will_wait: bool = False
+        self, value: object, named: dict[str, object], key: str, *, may_block: bool = False
     ) -> Handle:
-        record = self._find(is_awaited=True)
-        pending = self._session.requester.send(
-            record, _payloads(value, named), key=key, will_wait=will_wait
-        )
+        record, requester = self._find(is_awaited=True), self._session.requester
+        will_wait = may_block or requester.is_idle
+        pending = requester.send(record, _payloads(value, named), key=key, will_wait=will_wait)
         return Handle(self._session, pending, record)
 
     def send(

@@ -237,6 +237,11 @@ class Requester(ProcessBound):
         self._open: WeakValueDictionary[CallId, PendingCall] = WeakValueDictionary()
         """Weak references: replies for abandoned calls are ignored."""
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether no call is pending. Then a thread of an event loop may wait for a short one: no other needs it."""
+        return not self._open
+
     def send(
         self,
         socket: Socket,
