@@ -22,7 +22,7 @@ class ActiveCall(Struct):
     """One delivery that becomes one execution."""
 
     tags: list[tuple[int, int]]
-    """Its unacknowledged deliveries; an eager step begins without one."""
+    """Its unacknowledged deliveries; an eager step begins with that of the step before it."""
     message: Message
     route: Route
     received_at: datetime
@@ -63,8 +63,8 @@ class ActiveCall(Struct):
     """Its worker died while it ran: the start of this attempt is already on record."""
     claimed: bool = False
     """It is, or is about to be, held by a lease in the database."""
-    unsent: Outgoing | None = None
-    """For an eager step, its entry in the outbox, which takes the place of a delivery."""
+    outbox_entry: Outgoing | None = None
+    """For an eager step, its message, which stays in the outbox instead of being published."""
 
     @property
     def may_be_duplicate(self) -> bool:
@@ -82,11 +82,12 @@ class ActiveCall(Struct):
         """Add another delivery of the message; return whether it is a duplicate to be acknowledged.
 
         After a lost connection it is the same delivery again, and replaces the old one. For an eager step
-        it replaces the entry in the outbox, which the scheduler has published.
+        it replaces the entry in the outbox, which somebody has published.
         """
-        if self.unsent is not None and not self.claimed:
-            self.unsent = None
-            self.tags.append(delivery.tag)
+        if self.outbox_entry is not None and not self.claimed:
+            self.outbox_entry = None
+            valid = [tag for tag in self.take_tags() if tag[0] == delivery.tag[0]]
+            self.tags += [*valid, delivery.tag]
             return False
         if self.tags and self.tags[0][0] != delivery.tag[0]:
             self.tags.clear()

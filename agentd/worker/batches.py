@@ -93,8 +93,8 @@ class CommitterCallbacks:
 
     run: Callable[[list[ActiveCall]], None]
     """Run these calls, which were looked up or joined."""
-    run_step: Callable[[Outgoing], bool]
-    """Run the next step of a canvas here if an executor is idle; else return False."""
+    run_step: Callable[[ActiveCall, Outgoing], bool]
+    """Run the step that follows this call as an eager step; return False if it must be published."""
     release: Callable[[list[ActiveCall]], None]
     """These calls are acknowledged and can be dropped."""
     trouble: Callable[[str], None]

@@ -6,9 +6,6 @@ batch commits meanwhile.
 
 A crash between any two steps leaves deliveries unacknowledged. When they are redelivered, their
 calls are found finished and only the committed outputs are published again, under the same ids.
-
-An eager step is the next step of a canvas that this worker runs without publishing it. Its message stays in
-the outbox until its outcome is committed, so the scheduler publishes it after a crash.
 """
 
 from __future__ import annotations
@@ -121,7 +118,7 @@ class Committer:
         with self._changed:
             self._pending.returned.extend(item.message.id for item in items)
             self._changed.notify()
-        if steps := [item.unsent.repeated() for item in items if item.unsent]:
+        if steps := [step.repeated() for step in _outbox_entries(items)]:
             self._outputs.publish(Batch([], steps))
 
     def arrive(self, arrivals: Sequence[tuple[ActiveCall, Arrival]]) -> None:
@@ -232,7 +229,7 @@ class Committer:
 
     def _commit(self, commits: list[Commit], sent: list[Outgoing]) -> None:
         reach("worker.executed")
-        sent = [*sent, *(step for commit in commits if (step := commit.item.unsent))]
+        sent = [*sent, *_outbox_entries(commit.item for commit in commits)]
         began = self._control.clock.monotonic()
         winners = self._retry(lambda: record(self._control, commits, sent))
         if winners is None:
@@ -255,7 +252,8 @@ class Committer:
             if is_awaited := item.is_awaited:
                 outcomes += replies_of(item, finished, took)
             won.acks_later &= is_awaited and finished.record
-        if not (len(commits) == len(next_steps) == 1 and self._callbacks.run_step(next_steps[0])):
+        is_single = len(won.items) == len(next_steps) == 1 and not won.outgoing
+        if not (is_single and self._callbacks.run_step(won.items[0], next_steps[0])):
             won.outgoing += next_steps
         self._reply([*outcomes, *winners.answers])
         self._outputs.publish(won)
@@ -317,6 +315,7 @@ class Committer:
         if pending.claims:
             self._control.store.traffic.claim([claim for _, claim in pending.claims])
             reach("worker.claimed")
+            self._mark_sent(_outbox_entries(item for item, _ in pending.claims))
             self._ack([item for item, _ in pending.claims])
         if pending.emitted:
             self._control.store.events.add(pending.emitted)
@@ -370,3 +369,8 @@ class Committer:
         if bool(why) != self._has_error:
             self._has_error = bool(why)
             self._callbacks.trouble(why)
+
+
+def _outbox_entries(items: Iterable[ActiveCall]) -> list[Outgoing]:
+    """Return the messages of those calls that are eager steps."""
+    return [item.outbox_entry for item in items if item.outbox_entry]

@@ -43,12 +43,12 @@ class Inbox:
         if self._posted or not self._turn.borrow(partial(self._run_here, work)):
             self.post(work)
 
-    def ask(self, question: Callable[[], bool]) -> bool:
-        """Run `question` like `run` and return its answer; if the main thread is busy, only return False."""
-        answers: list[bool] = []
+    def attempt(self, work: Callable[[], bool]) -> bool:
+        """Run `work` in this thread, but only if the main thread waits; return whether it ran and succeeded."""
+        results: list[bool] = []
         if not self._posted:
-            self._turn.borrow(partial(self._run_here, lambda: answers.append(question())))
-        return any(answers)
+            self._turn.borrow(partial(self._run_here, lambda: results.append(work())))
+        return any(results)
 
     def _run_here(self, work: Work) -> None:
         work()

@@ -132,8 +132,8 @@ class Triage:
         delivery = Delivery(
             tag=(0, 0), queue=step.queue, message=step.message, redelivered=False, deliveries=0
         )
-        for item in self.sort([delivery], flight, self._clock.monotonic()).run:
-            item.tags, item.unsent = [], step
+        for item in self.sort([delivery], flight).run:
+            item.tags, item.outbox_entry = [], step
             return item
         return None
 

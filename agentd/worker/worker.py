@@ -13,6 +13,7 @@ from functools import partial
 from math import inf
 from typing import Any
 
+from agentd.worker import eager_steps
 from agentd.worker.active_call import ActiveCall
 from agentd.worker.assignment_watcher import AssignmentWatcher, arguments_of
 from agentd.worker.batches import CommitterCallbacks, commit_of, unrun_commits
@@ -49,8 +50,6 @@ log = logging.getLogger(__name__)
 
 TICK, IDLE_TICK = 0.5, 2.0
 """Seconds between ticks: after any event, and else."""
-EAGER_BELOW = 0.05
-"""Mean seconds of calls below which steps run eagerly; for longer ones the broker's time does not matter."""
 COMMIT_SECONDS = 30.0
 
 
@@ -107,7 +106,7 @@ class Worker:
             control,
             CommitterCallbacks(
                 run=lambda items: post(lambda: self._ready.extend(items)),
-                run_step=lambda step: self._inbox.ask(partial(self._run_step, step)),
+                run_step=lambda *step: self._inbox.attempt(partial(self._run_step, *step)),
                 release=lambda items: run(lambda: self._release(items)),
                 trouble=lambda why: post(lambda: self._set_error("keeper", why)),
                 full=lambda queue: post(lambda: self._reporter.wait_for(queue)),
@@ -273,14 +272,14 @@ class Worker:
         if found.ended:
             self._on_ended([(item, cancelled(item, self._clock)) for item in found.ended])
 
-    def _run_step(self, step: Outgoing) -> bool:
+    def _run_step(self, previous: ActiveCall, step: Outgoing) -> bool:
         """Accept the next step of a canvas without the broker, if it can start at once."""
-        pool, now = self._executors.pool, self._clock.monotonic()
-        is_held = self._ready or self._shutdown.has_begun or self._rate.wait(now)
-        is_open = self._prefetch and not is_held
-        is_quick = self._executors.pace.mean < EAGER_BELOW and pool.choose(1, now, 0) is not None
-        item = self._triage.eager(step, self._in_flight) if is_open and is_quick else None
-        if item is not None:
+        now = self._clock.monotonic()
+        if not self._prefetch or self._ready or self._shutdown.has_begun or self._rate.wait(now):
+            return False
+        may_follow = eager_steps.may_follow(previous, self._executors, now)
+        if item := self._triage.eager(step, self._in_flight) if may_follow else None:
+            eager_steps.pass_delivery(previous, item)
             self._idle.restart()
             self._in_flight[key_of(item.message)] = item
             self._ready.append(item)

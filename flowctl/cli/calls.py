@@ -115,9 +115,10 @@ def call(
             calls.send(control, chosen, payloads, key=key, ids=ids)
             _show_ids(session, [(call_id, chosen) for call_id in ids])
             return
+        will_wait = calls.is_recorded(control, chosen)
         times = timing.begin(control) if is_timed else None
         pending = Requester(control).send(
-            chosen, payloads, key=key, ids=ids, times=times, will_wait=True
+            chosen, payloads, key=key, ids=ids, times=times, will_wait=will_wait
         )
         answer = _await(session, control, pending, limit)
         with timing.shown(control, times):

@@ -204,6 +204,11 @@ def refuse_failed(call: Call | Answer) -> None:
     )
 
 
+def is_recorded(control: Control, socket: Socket) -> bool:
+    """Return whether the processor of a socket records all calls."""
+    return control.store.flows.processor(socket.processor, socket.network).spec.track is Track.ALL
+
+
 def refuse_unrecorded(control: Control, socket: Socket) -> None:
     """Refuse to wait for a result that will not be recorded.
 

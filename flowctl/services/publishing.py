@@ -41,20 +41,20 @@ def publish(
     *,
     delay: float = 0.0,
     meanwhile: Callable[[], object] | None = None,
+    may_be_offered: bool = False,
 ) -> None:
     """Send messages, and return when they are durable; `meanwhile` is called before waiting for that.
 
-    With `meanwhile` the sender waits for a reply, so a single message is first offered to its consumer.
+    If a message `may_be_offered` to its consumer, this also returns when its outcome is recorded.
 
     Raises:
         PublishFailed: the queue refused some; `accepted` names those that it took.
     """
     control.may_write(Right.SEND, socket.network)
     outgoing = [Outgoing(queue=socket.queue, message=message, delay=delay) for message in made]
+    outgoing = _offered(control, outgoing) if may_be_offered else outgoing
     try:
-        reasons, left = _sent(
-            control, _offered(control, outgoing) if meanwhile else outgoing, meanwhile
-        )
+        reasons, left = _sent(control, outgoing, meanwhile)
     except BrokerDenied:
         _refuse_without_right(control, socket.network)
         if not delay:

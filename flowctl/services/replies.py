@@ -256,6 +256,7 @@ class Requester(ProcessBound):
 
         `key` and `ids` are as for `calls.messages`. `times` is filled in until the reply arrives.
         A thread that `will_wait` for the outcome of a short call wakes up once, not also for the confirm.
+        Its call may be offered and then repeated, so the processor must record all calls.
 
         Raises:
             PublishFailed: the queue refused some.
@@ -278,7 +279,9 @@ class Requester(ProcessBound):
             messages = [replace(message, extra={TIMES: "yes"}) for message in messages]
             times.sent = self._control.clock.monotonic()
         meanwhile = pending.pause if will_wait else None
-        publishing.publish(self._control, socket, messages, meanwhile=meanwhile)
+        publishing.publish(
+            self._control, socket, messages, meanwhile=meanwhile, may_be_offered=will_wait
+        )
         if times is not None:
             times.confirmed = self._control.clock.monotonic()
         return pending

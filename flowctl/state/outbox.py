@@ -67,10 +67,13 @@ class Outbox(Repository):
     ) -> list[Outgoing]:
         """Return messages committed before `older_than` and not confirmed since.
 
-        Those for the queues `without` are omitted, and those that a worker still sends: it has
-        leased their call.
+        Those for the queues `without` are omitted, and those that a worker still sends or runs: it has
+        leased the call that sends them, or the call that they are.
         """
-        where = [OutboxRow.created_at < older_than, OutboxRow.owner.not_in(leased(self.database))]
+        where = [OutboxRow.created_at < older_than]
+        where += [
+            id_.not_in(leased(self.database)) for id_ in (OutboxRow.owner, OutboxRow.message_id)
+        ]
         if without:
             where.append(OutboxRow.queue.not_in(sorted(without)))
         order = (OutboxRow.created_at,)

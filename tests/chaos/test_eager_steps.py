@@ -11,6 +11,7 @@ from sqlite3 import connect
 import pytest
 
 from flowctl import Flow, pipeline
+from flowctl.broker.base import Depth
 from flowctl.model.call_queries import CallFilter
 from tests.chaos.pairs import pair
 from tests.cluster import Cluster, until
@@ -64,6 +65,12 @@ class Network:
     def unsent(self):
         return self.control.store.traffic.unsent(self.control.clock.now(), 10)
 
+    def outbox_entry(self, socket):
+        with closing(connect(self.control.settings.state.removeprefix("sqlite:///"))) as file:
+            query = "SELECT message_id FROM outbox WHERE queue = ?"
+            found = file.execute(query, [f"eager.p.{socket}"]).fetchone()
+        return found and self.control.store.traffic.unsent_message(found[0])
+
     def depth(self, socket):
         return depth(self.control.broker, f"eager.p.{socket}")
 
@@ -88,8 +95,8 @@ def network(name, servers, tmp_path):
 
 
 @pytest.fixture
-def embedded(tmp_path):
-    cluster = Cluster(tmp_path)
+def embedded(tmp_path, request):
+    cluster = Cluster(tmp_path, env=getattr(request, "param", {}))
     try:
         yield from opened(cluster.start())
     finally:
@@ -126,18 +133,37 @@ def test_steps_in_one_worker_are_recorded_but_not_published(embedded):
     until(lambda: not embedded.unsent(), "the outbox is empty")
 
 
-@pytest.mark.parametrize("is_killed", [False, True])
-def test_a_long_eager_step_holds_the_message_that_the_scheduler_publishes(
-    embedded, threads, is_killed
-):
+def test_a_long_eager_step_is_left_to_its_worker_and_keeps_a_queue_occupied(embedded, threads):
     result, number = held_eagerly(embedded, threads)
-    until(lambda: embedded.depth("gate").unacked and not embedded.unsent(), "it is delivered")
-    if is_killed:
-        embedded.kill_worker()
+    assert embedded.depth("more").unacked == 1
+    until(lambda: not embedded.unsent(), "it is leased")
+    assert embedded.depth("gate") == Depth(consumers=1)
     embedded.let_pass(number)
     assert result.result(90) == number + 2
-    assert embedded.started().count(number) == 1 + is_killed
-    until(lambda: not embedded.depth("gate").unacked, "it is acknowledged")
+    assert embedded.started().count(number) == 1
+    until(lambda: not embedded.depth("more").unacked, "the first step is acknowledged")
+
+
+def test_an_eager_step_holds_its_message_if_that_is_published(embedded, threads):
+    """As an earlier release of the scheduler does after 5 s."""
+    result, number = held_eagerly(embedded, threads)
+    step = embedded.outbox_entry("gate")
+    embedded.control.broker.publish([step.repeated()])
+    embedded.control.store.traffic.sent([step])
+    until(lambda: embedded.depth("gate").unacked, "it is delivered")
+    embedded.kill_worker()
+    embedded.let_pass(number)
+    assert result.result(90) == number + 2
+
+
+@pytest.mark.parametrize("embedded", [{"FLOWCTL_CLAIM_AFTER": "2"}], indirect=True)
+def test_a_claim_replaces_the_message_in_the_outbox(embedded, threads):
+    """Else both would return after a crash, as different attempts."""
+    result, number = held_eagerly(embedded, threads)
+    until(lambda: not embedded.depth("more").unacked, "it is claimed")
+    assert embedded.outbox_entry("gate") is None
+    embedded.let_pass(number)
+    assert result.result(90) == number + 2
 
 
 def test_a_pipeline_continues_after_its_worker_was_killed(network, threads):

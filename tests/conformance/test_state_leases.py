@@ -51,6 +51,8 @@ def test_what_a_worker_tries_to_send_is_left_to_it(store: Store) -> None:
     calls.lease_calls("w1", [A], LONG)
     later = NOON.replace(year=2100)
     assert [each.message.id for each in calls.unsent(later, 10)] == ["b1"]
+    calls.lease_calls("w1", [CallId("b1")], LONG)  # it runs the message itself
+    assert calls.unsent(later, 10) == []
     calls.release_calls("w1")
     assert sorted(each.message.id for each in calls.unsent(later, 10)) == ["a1", "b1"]
 

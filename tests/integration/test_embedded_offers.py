@@ -3,8 +3,9 @@
 import signal
 import sqlite3
 import stat
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing
+from socket import SHUT_RDWR
 
 import pytest
 
@@ -163,6 +164,43 @@ def test_a_hung_consumer_drops_the_offer_that_its_sender_gave_up(sender, program
     assert program.said("got") == ["0", "1", "2"]
 
 
+def test_an_offer_is_durable_before_its_repeat_is_delivered(worker, sender):
+    call = sender.call()
+    with consuming(worker, "q") as inbox:
+        offered = sender.offer_soon(call)
+        inbox.wait(1)
+        sender.broker.publish([call.repeated()])
+        _, repeat = inbox.wait(2)
+        inbox.subscribed().ack([repeat.tag])
+    offered.result(PATIENCE)
+    assert worker.peek("q") == [call.message]
+
+
+def test_a_sender_waits_longer_for_a_locked_file(path, worker, sender, monkeypatch):
+    monkeypatch.setattr(sessions, "LEASE", PATIENCE)
+    monkeypatch.setattr(offer_sender, "PATIENCE", 3.0)
+    monkeypatch.setattr(offer_receiver, "STORE_AFTER", 0.01)
+    with consuming(worker, "q"), closing(sqlite3.connect(path)) as other:
+        assert sender.offer_soon(sender.call()).result(PATIENCE) is None
+        other.execute("BEGIN IMMEDIATE")
+        offered = sender.offer_soon(sender.call())
+        assert not wait([offered], 3.5).done
+        other.rollback()
+        assert offered.result(PATIENCE) is None
+
+
+def test_the_reply_reaches_a_sender_that_gave_up_its_offer(worker, sender):
+    call = sender.call()
+    with consuming(worker, "q") as inbox:
+        offered = sender.offer_soon(call)
+        (delivery,) = inbox.wait(1)
+        for connection in list(worker._delivery.offers._connections.values()):
+            connection.shutdown(SHUT_RDWR)
+        assert offered.result(PATIENCE) == call.repeated()
+        worker.tell([reply_to(delivery)])
+        until(lambda: sender.replies, "the reply arrives")
+
+
 def test_an_offer_never_overtakes_a_published_message(worker, sender):
     accepted = 0
     with consuming(worker, "q", ack=True) as inbox:
@@ -223,5 +261,4 @@ def test_more_senders_than_connections_lose_nothing(worker, sender):
         until(lambda: len(set(inbox.bodies())) == count, "all are delivered")
         until(lambda: inbox.ack_all() or all(each.done() for each in sent), "all are confirmed")
     assert [each.result() for each in sent] == [None] * count
-    unflagged = [one.message.body for one in inbox.all if not one.message.again]
-    assert len(unflagged) == len(set(unflagged))
+    assert len(inbox.all) == count

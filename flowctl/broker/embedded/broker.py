@@ -121,7 +121,7 @@ class EmbeddedBroker:
         """Pass replies to `on_answers`; return the value for `reply_to`."""
         with self._listening:
             if self._listener is None:
-                self._reader.run(lambda _: None)  # creates the folder, whose owner may reply
+                self._reader.run(lambda _: None)  # creates the folder, which the listener needs
                 self._listener = ReplyListener(self._path, self._name)
             self._listener.on_replies = on_answers
             return self._listener.address

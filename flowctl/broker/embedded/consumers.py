@@ -165,7 +165,7 @@ class Consumers:
             subscription.held.difference_update(held)
             session = self.session
         ids = self._offers.end(held, is_acknowledged=is_acknowledged)
-        # Also without rows, the transaction claims messages for the free places.
+        # Offers have no rows, but waiting messages need a transaction that claims them for the free places.
         if session and (ids or (held and subscription.more)):
             act = rows.remove_done if is_acknowledged else rows.release
             self.writer.submit(lambda tx: act(tx, session, ids), sync=False)
@@ -178,7 +178,7 @@ class Consumers:
             for one in self._subscriptions.values():
                 if one.free and one.is_drained and offer.queue in one.queue_ids.values():
                     one.held.add(offer.number)
-                    one.more = not one.free  # messages that arrive now are not claimed
+                    one.more = not one.free  # while it is full, new messages go unnoticed
                     self._offers.accept(offer)
                     return one
         return None
@@ -281,7 +281,7 @@ class Consumers:
         with self._lock:
             wanted, generation = subscription.free, self.generation
             # Before claiming, so that a notification that arrives meanwhile is not lost.
-            subscription.more, subscription.is_claiming = False, True
+            subscription.more, subscription.is_claiming = not wanted, True
             self._turn += 1
         claimed = rows.claim(tx, self.session, subscription.number, wanted, self._turn)
         tx.flush()

@@ -149,7 +149,7 @@ class DeliveryThread:
         # More than one read is rarely needed: the rest ends the next sleep at once.
         if ready.pop(self._wake_out.fileno(), None):
             self._wake_out.recv(4096)
-        # First, so that all messages that their senders published before are claimed now.
+        # Offers are read before notifications, so that all messages published before them are claimed below.
         offers = self.offers.read(ready)
         if ready and self._heard():
             self._claiming = threading.get_ident()
@@ -175,8 +175,8 @@ class DeliveryThread:
 
     def _deliver(self) -> None:
         for subscription, generation, claimed in self.consumers.take():
-            # Their senders may have repeated offers, and the consumer acknowledges such duplicates.
-            self.offers.write_due()
+            # A message may repeat an offer. The consumer acknowledges it as a duplicate, so the offer must be durable.
+            self.offers.write_all()
             self._pass_on(subscription, generation, [_read(generation, one) for one in claimed])
 
     def _deliver_offer(self, offer: Offer) -> None:

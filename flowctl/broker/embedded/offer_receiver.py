@@ -25,7 +25,7 @@ from msgspec import Struct
 
 from flowctl import decoding
 from flowctl.broker.embedded import rows, sessions
-from flowctl.broker.embedded.offer_sender import CONFIRMED, DECLINED, MAX_OFFERED
+from flowctl.broker.embedded.offer_sender import CONFIRMED, DECLINED, MAX_OFFERED, WRITING
 from flowctl.broker.embedded.wire import pack, unpack
 from flowctl.broker.embedded.writer import Writer
 from flowctl.clock import Clock
@@ -35,9 +35,9 @@ from flowctl.model.messages import Message, Outgoing
 STORE_AFTER = 0.01
 """Seconds for which an accepted message stays in memory only."""
 MAX_CONNECTIONS = 64
-"""A further connection replaces the oldest one."""
+"""A further connection replaces the oldest idle one."""
 _FIRST_NUMBER = 1 << 62
-"""Offers have random row IDs above all that the file counts."""
+"""Offers are numbered from a random value above this, which the counter of the file never reaches."""
 _OFFER = decoding.msgpack_decoder(tuple[str, bytes, bytes])
 
 _log = logging.getLogger(__name__)
@@ -69,9 +69,9 @@ class OfferReceiver:
         self._buffer = memoryview(bytearray(MAX_OFFERED))
         self._numbers = count(_FIRST_NUMBER + secrets.randbits(61))
         self._unanswered: dict[tuple[str, str], Offer] = {}
-        """Accepted offers by reply address and ID of the message."""
+        """Accepted offers whose senders wait, by reply address and ID of the message."""
         self._unwritten: dict[int, Offer] = {}
-        """Accepted offers that are neither acknowledged nor in the file, by number."""
+        """Accepted offers that are neither acknowledged nor in the file, by number; answered ones are never written."""
 
     def open(self, path: Path, session: int) -> None:
         """Listen for offers to a session; without a socket, senders publish all messages."""
@@ -102,9 +102,9 @@ class OfferReceiver:
 
     def read(self, events: Mapping[int, int]) -> list[Offer]:
         """Return the new offers, given the result of `poll`; each must be accepted or declined."""
-        offers = [self._read(fd, event) for fd, event in events.items() if fd in self._connections]
         if self._listener is not None and self._listener.fileno() in events:
-            self._connect(self._listener)
+            self._connect(self._listener)  # before reading, as it may close another connection
+        offers = [self._read(fd, event) for fd, event in events.items() if fd in self._connections]
         return [offer for offer in offers if offer is not None]
 
     def accept(self, offer: Offer) -> None:
@@ -123,9 +123,8 @@ class OfferReceiver:
         with self._lock:
             for reply in replies:
                 offer = self._unanswered.get((reply.queue, reply.message.id))
-                if offer is not None and (packet := _packet(reply.message)):
-                    self._answer(offer, packet)
-                else:
+                packet = _packet(reply.message) if offer else b""
+                if not (offer and packet and self._answer(offer, packet)):
                     others.append(reply)
         return others
 
@@ -140,19 +139,24 @@ class OfferReceiver:
                     self._answer(offer, CONFIRMED if is_acknowledged else b"")
         return others
 
-    def write_due(self) -> float:
-        """Write the messages whose time in memory is over; return when to call this again."""
-        now, due = self._clock.monotonic(), inf
+    def write_due(self, margin: float = 0.0) -> float:
+        """Write the messages that are due within `margin` seconds; return when to call this again."""
+        limit, due = self._clock.monotonic() + margin, inf
         with self._lock:  # so that an acknowledgement is submitted after the row
             for offer in list(self._unanswered.values()):
-                if offer.due <= now:
+                if offer.due <= limit:
                     self._write(offer)
                 due = min(due, offer.due)
         return due
 
+    def write_all(self) -> None:
+        """Write all messages that are only in memory and whose senders wait."""
+        self.write_due(STORE_AFTER)
+
     def _write(self, offer: Offer) -> None:
         offer.due = inf
         del self._unwritten[offer.number]
+        _send(offer.connection, WRITING)
         try:
             written = self._writer.submit(partial(_insert, self._session, offer))
         except BrokerUnavailable:
@@ -163,19 +167,18 @@ class OfferReceiver:
     def _on_written(self, offer: Offer, written: Future[bool]) -> None:
         self._answer(offer, CONFIRMED if written.exception() is None and written.result() else b"")
 
-    def _answer(self, offer: Offer, packet: bytes) -> None:
-        """Answer an offer unless that was done; without a packet, end its connection."""
+    def _answer(self, offer: Offer, packet: bytes) -> bool:
+        """Answer an offer once, or end its connection if `packet` is empty; return whether it was sent."""
         with self._lock:  # the descriptor must not be closed and reused meanwhile
             connection, offer.connection = offer.connection, None
-            if connection is None:
-                return
             if self._unanswered.get(_key(offer)) is offer:
                 del self._unanswered[_key(offer)]
-            with suppress(OSError):
-                if packet:
-                    connection.send(packet, socket.MSG_NOSIGNAL)
-                else:
+            if packet and _send(connection, packet):
+                return True
+            if connection is not None:
+                with suppress(OSError):
                     connection.shutdown(socket.SHUT_RDWR)
+            return False
 
     def _read(self, descriptor: int, event: int) -> Offer | None:
         connection = self._connections[descriptor]
@@ -200,9 +203,11 @@ class OfferReceiver:
             self._listener = None
             return
         connection.setblocking(False)
-        if len(self._connections) >= MAX_CONNECTIONS:
-            self._disconnect(next(iter(self._connections)))
         self._connections[connection.fileno()] = connection
+        if len(self._connections) > MAX_CONNECTIONS:
+            with self._lock:
+                busy = {offer.connection for offer in self._unanswered.values()}
+            self._disconnect(next(fd for fd, one in self._connections.items() if one not in busy))
 
     def _disconnect(self, descriptor: int) -> None:
         with self._lock:
@@ -211,6 +216,13 @@ class OfferReceiver:
 
 def _key(offer: Offer) -> tuple[str, str]:
     return offer.message.reply_to, offer.message.id
+
+
+def _send(connection: socket.socket | None, packet: bytes) -> bool:
+    try:
+        return connection is not None and bool(connection.send(packet, socket.MSG_NOSIGNAL))
+    except OSError:
+        return False
 
 
 def _packet(reply: Message) -> bytes:

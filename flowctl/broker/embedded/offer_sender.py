@@ -25,6 +25,8 @@ from flowctl.model.messages import Message, Outgoing
 
 CONFIRMED, DECLINED = b"confirmed", b"declined"
 """Answers of the consumer; any other answer is the reply."""
+WRITING = b"writing"
+"""Precedes the answer while the consumer writes the message; that may take as long as publishing it."""
 MAX_OFFERED = 64 * 1024
 """Maximum bytes of an offer."""
 PATIENCE = 0.5
@@ -56,6 +58,14 @@ class _Connection:
 
     def answer(self) -> bytes:
         """Return the answer of the consumer; empty if it ended or did not answer in time."""
+        if (answer := self._receive()) == WRITING:
+            # Half of the time is left for publishing the message.
+            self.socket.settimeout(max(PATIENCE, min(sessions.LEASE, until_deadline() / 2)))
+            answer = self._receive()
+            self.socket.settimeout(PATIENCE)
+        return answer
+
+    def _receive(self) -> bytes:
         try:
             return bytes(self._buffer[: self.socket.recv_into(self._buffer)])
         except OSError:
@@ -140,7 +150,8 @@ class OfferSender:
 def _packet(outgoing: Outgoing) -> bytes:
     """Return the encoded offer; empty if the message must be published.
 
-    A duplicate is acknowledged at once, which would confirm it while the other copy is only in memory.
+    Messages that may have duplicates are not offered: a worker acknowledges the second copy at once, which
+    would confirm it while the first is only in memory.
     """
     message = outgoing.message
     if outgoing.delay or message.keyed or message.again or len(message.body) > MAX_OFFERED:

@@ -54,14 +54,14 @@ def test_work_does_not_overtake_posted_work() -> None:
     assert seen == [1, 2]
 
 
-def test_a_question_is_answered_only_while_the_main_thread_waits() -> None:
+def test_an_attempt_succeeds_only_while_the_main_thread_waits() -> None:
     answers: list[bool] = []
     inbox = Inbox(lambda: None, lambda: UNTIL)
 
-    def ask() -> None:
-        answers.extend([inbox.ask(lambda: True), inbox.ask(lambda: False)])
+    def attempt() -> None:
+        answers.extend([inbox.attempt(lambda: True), inbox.attempt(lambda: False)])
 
-    inbox.wait(lambda: elsewhere(ask), UNTIL)
-    elsewhere(ask)
+    inbox.wait(lambda: elsewhere(attempt), UNTIL)
+    elsewhere(attempt)
     assert answers == [True, False, False, False]
     assert not inbox

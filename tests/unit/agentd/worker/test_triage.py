@@ -163,11 +163,11 @@ def test_an_eager_step_holds_the_first_delivery_of_its_message() -> None:
     step = Outgoing(queue=published.queue, message=delivery(1).message)
     eager = triage.eager(step, {})
     assert eager is not None
-    assert (eager.tags, eager.unsent) == ([], step)
-    flight = {("c1", 1): eager}
+    assert (eager.tags, eager.outbox_entry) == ([], step)
+    flight, eager.tags = {("c1", 1): eager}, [(0, 7), (1, 8)]  # the first is of a lost connection
     assert triage.eager(step, flight) is None
     assert triage.sort([published, delivery(2, call_id="c1")], flight).duplicates == [(1, 2)]
-    assert (eager.tags, eager.unsent) == ([(1, 1)], None)
+    assert (eager.tags, eager.outbox_entry) == ([(1, 8), (1, 1)], None)
 
 
 def test_a_step_that_cannot_run_here_at_once_is_not_eager() -> None:
