@@ -50,7 +50,7 @@ def keeper(
     consumer: Any = SimpleNamespace(ack=lambda _: None)
     answers = CommitterCallbacks(
         run=told.put, release=released.put, trouble=lambda _: None, full=lambda _: None, tick=lambda: None,
-        pace=lambda: 3600.0,
+        pace=lambda: 3600.0, run_step=lambda *_: False,
     )  # fmt: skip
     made = Committer(control, answers, "w1", consumer)
     made.start()
