@@ -35,6 +35,7 @@ from flowctl.settings import redact
 from flowctl.state import postgres_hosts
 from flowctl.state.account_errors import explained
 from flowctl.state.drivers import PATIENCE, Channel, Driver, DriverError, Kind, Mode, Rows
+from flowctl.state.postgres_columns import is_large, record_columns
 from flowctl.state.postgres_commit import CALL, CALL_IN_CANVAS, PROCEDURE
 from flowctl.state.statement_timeout import StatementTimeout
 
@@ -307,7 +308,12 @@ class PostgresDriver(Driver):
         return [id_ for (id_,) in cursor.fetchall()]
 
     def record_fresh(self, cursor: Any, groups: Sequence[Rows], canvas: str) -> bool:
-        """Call the procedure of `postgres_commit.py`."""
+        """Call the procedure of `postgres_commit.py`; record a large commit column by column."""
+        if not canvas and is_large(groups):
+            try:
+                return record_columns(cursor, groups)
+            except self._driver.errors.UniqueViolation:
+                return False
         documents = [_document(*group) if group.rows else None for group in groups]
         if canvas:
             cursor.execute(CALL_IN_CANVAS, [*documents, canvas])

@@ -22,6 +22,8 @@ from flowctl.model.reports import Fire, Sample, WorkerBeat
 from flowctl.model.retention import Age
 from flowctl.model.states import AgentStatus, CallStatus, DeploymentStatus, Desired, WorkerStatus
 from flowctl.recipe.diff import diff
+from flowctl.state.commit import CommitRepository
+from flowctl.state.postgres_columns import MANY_CALLS
 from flowctl.state.store import Store
 from tests import stores
 from tests.accounts import OWNER, Team
@@ -98,6 +100,9 @@ def record(store: Store) -> None:
     assert store.traffic.commit([stores.finished(id_, out)]) == {id_}
     store.traffic.sent([out])
     store.traffic.release_calls(worker)
+    # A new repository: after the running call, the present one does not expect new calls.
+    many = [stores.finished(fresh()) for _ in range(MANY_CALLS)]
+    assert len(CommitRepository(store.traffic.database).commit(many, sent=[out])) == MANY_CALLS
 
 
 def report(store: Store) -> None:

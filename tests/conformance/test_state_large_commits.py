@@ -1,0 +1,115 @@
+"""A commit of many calls, or of a large result, records the same as small ones."""
+
+from collections.abc import Sequence
+from datetime import timedelta
+from typing import Any
+
+import pytest
+
+from flowctl.errors import InvalidInput
+from flowctl.model.commits import Claim, Finished
+from flowctl.model.ids import CallId
+from flowctl.model.inputs import keep
+from flowctl.model.messages import Failure
+from flowctl.model.states import CallStatus
+from flowctl.state import postgres_columns
+from flowctl.state.postgres_columns import MANY_BYTES, MANY_CALLS
+from flowctl.state.store import Store
+from tests import stores
+from tests.stores import NOON, call, finished, message, outgoing
+
+TEXTS = ("", "NULL", "null", "%s", "it's", '{"a",\\b}', "line\nbreak\t", "é\N{SNOWMAN}", "$$;")
+
+
+def alike(count: int = MANY_CALLS) -> list[Finished]:
+    return [finished(f"c{n:03}") for n in range(count)]
+
+
+def varied() -> list[Finished]:
+    batch = []
+    for n in range(MANY_CALLS):
+        text = TEXTS[n % len(TEXTS)]
+        made = finished(
+            f"c{n:03}",
+            outgoing(f"o{n}"),
+            result=None if n == 1 else bytes(range(n)) + b"\xff" * (n % 2),
+            plug=text,
+            output=text,
+            attempt=1 + n % 3,
+            sent_at=NOON + timedelta(microseconds=n) if n % 2 else None,
+            duration=(None, 0, 7e-06, 1 / 3)[n % 4],
+            failure=Failure(type="Error", message=text) if n == 1 else None,
+        )
+        made.given = keep("text/plain", text.encode())
+        batch.append(made)
+    return batch
+
+
+def recorded(store: Store, batch: Sequence[Finished]) -> list[Any]:
+    ids, traffic = [each.call.id for each in batch], store.traffic
+    return [traffic.outcomes(ids), list(map(traffic.input, ids)), traffic.finished(ids)]
+
+
+@pytest.mark.parametrize(
+    "batch",
+    [alike(), varied(), [finished("c", result=bytes(range(256)) * (MANY_BYTES // 256))]],
+    ids=["alike", "varied", "large result"],
+)
+def test_it_records_what_small_commits_record(
+    store: Store, batch: list[Finished], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert store.traffic.commit(batch) == {each.call.id for each in batch}
+    together = recorded(store, batch)
+    stores.empty(store)
+    monkeypatch.setattr(postgres_columns, "MANY_BYTES", 2 * MANY_BYTES)
+    for each in batch:
+        store.traffic.commit([each])
+    assert together == recorded(store, batch)
+    assert len(together[0]) == len(batch)
+
+
+def test_sent_messages_leave_the_outbox(store: Store) -> None:
+    sent, unsent = [outgoing("o1"), outgoing("o2")], outgoing("o3")
+    store.traffic.commit([finished("first", *sent, unsent)])
+    store.traffic.commit(alike(), sent=sent)
+    assert store.traffic.finished(["first"])[CallId("first")].outgoing == (unsent,)
+
+
+@pytest.mark.parametrize("is_late", [False, True], ids=["before", "after the check"])
+def test_the_first_writer_of_a_call_wins(
+    store: Store, monkeypatch: pytest.MonkeyPatch, *, is_late: bool
+) -> None:
+    store.traffic.commit([finished("c007", result=b"7", worker="another")])
+    if is_late:
+        monkeypatch.setattr(postgres_columns, "_IS_FRESH", "SELECT %s <> ''")
+    assert store.traffic.commit(alike()) == {each.call.id for each in alike()} - {"c007"}
+    assert store.traffic.result("c007").body == b"7"
+
+
+def test_it_closes_running_calls(store: Store) -> None:
+    store.traffic.begun([call("c007", status=CallStatus.RUNNING, finished_at=None)])
+    assert len(store.traffic.commit(alike())) == MANY_CALLS
+    assert store.traffic.call("c007").status is CallStatus.FINISHED
+
+
+def test_it_deletes_claims(store: Store) -> None:
+    id_ = CallId("c007")
+    claim = Claim(call_id=id_, queue="q", message=message(id_), worker="w", expires_at=NOON)
+    store.traffic.claim([claim])
+    store.traffic.commit(alike())
+    assert store.traffic.expired_claims(NOON + timedelta(days=1), 10) == []
+
+
+def test_nothing_is_recorded_if_a_later_statement_fails(store: Store, state_url: str) -> None:
+    batch = alike()
+    batch[7].content_type = "\0" if state_url.startswith("postgres") else "\ud800"
+    with pytest.raises(InvalidInput):
+        store.traffic.commit(batch)
+    assert store.traffic.outcomes([each.call.id for each in batch]) == []
+
+
+def test_a_server_without_lz4_records_it(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    settings = postgres_columns._SETTINGS
+    for number, word in enumerate(("lz4", "default_toast_compression")):
+        monkeypatch.setattr(postgres_columns, "_SETTINGS", settings.replace(word, "unknown"))
+        assert store.traffic.commit([finished(f"c{number}", result=b"1" * MANY_BYTES)])
