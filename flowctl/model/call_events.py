@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from msgspec import Struct
 
 from flowctl import decoding
 from flowctl.errors import InvalidInput
-from flowctl.model.calls import Call
 from flowctl.model.messages import Failure
-from flowctl.model.states import CallStatus
 
 BATCH = "batch"
 """The kind of the event that contains the calls of one commit."""
@@ -88,47 +86,6 @@ class Attempts(Struct, frozen=True, array_like=True):
 
 
 _decode = decoding.json_decoder(Attempts).decode
-
-
-def lives_of(
-    told: Iterable[tuple[Call, bool, str]],
-) -> dict[tuple[str, str, str, str], list[Attempt]]:
-    """Return the reports of executed calls, by network, processor, worker and agent.
-
-    Beside a call are `is_told` and `traceparent` of its report.
-    """
-    found: dict[tuple[str, str, str, str], list[Attempt]] = {}
-    for call, is_told, traceparent in told:
-        if call.started_at is not None:
-            key = (call.network, call.socket.partition(".")[0], call.worker, call.agent)
-            found.setdefault(key, []).append(_life(call, traceparent, is_told=is_told))
-    return found
-
-
-def _life(call: Call, traceparent: str, *, is_told: bool) -> Attempt:
-    failure = call.failure
-    started = round(call.started_at.timestamp() * 1e6) if call.started_at else 0
-    return Attempt(
-        call.id,
-        call.run_id,
-        call.socket,
-        str(call.status),
-        call.attempt,
-        call.parent,
-        call.plug,
-        call.replays,
-        round(call.received_at.timestamp() * 1e6) if call.received_at else started,
-        started,
-        0
-        if call.status is CallStatus.RUNNING or call.finished_at is None
-        else round(call.finished_at.timestamp() * 1e6),
-        call.duration or 0.0,
-        call.outputs,
-        call.size,
-        f"{failure.type}: {failure.message}"[:500] if failure else "",
-        is_told,
-        traceparent,
-    )
 
 
 def unpacked(note: str) -> Attempts:

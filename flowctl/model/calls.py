@@ -12,7 +12,7 @@ from flowctl.model.states import CallStatus
 from flowctl.model.timing import WorkerTimes
 
 
-class Call(Struct, frozen=True, kw_only=True):
+class Call(Struct, frozen=True):
     """The record of one execution of a socket."""
 
     id: CallId

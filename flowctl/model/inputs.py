@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import base64
-from typing import NamedTuple
 
 from msgspec import Struct
 
@@ -15,7 +14,7 @@ ARGUMENTS = "application/x-flowctl-arguments"
 _BASE64 = "base64;"
 
 
-class StoredInput(NamedTuple):
+class StoredInput(Struct, frozen=True):
     """An input as stored in two columns."""
 
     text: str = ""
@@ -38,7 +37,7 @@ def keep(content_type: str, body: bytes) -> StoredInput:
     """
     if len(body) > MOST_INPUT:
         return StoredInput()
-    if b"\0" not in body:  # Postgres cannot store NUL in text
+    if 0 not in body:  # Postgres cannot store NUL in text
         try:
             return StoredInput(body.decode(), content_type)
         except UnicodeDecodeError:
@@ -49,7 +48,8 @@ def keep(content_type: str, body: bytes) -> StoredInput:
 def restore(text: str, kept_type: str) -> Input | None:
     """Return the recorded input, or None if there is none.
 
-    >>> restore(*keep("text/plain", b"\\xff")).body
+    >>> kept = keep("text/plain", b"\\xff")
+    >>> restore(kept.text, kept.type).body
     b'\\xff'
     """
     if not kept_type:

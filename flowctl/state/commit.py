@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
+from operator import itemgetter
 from typing import Any
 
 from flowctl.clock import SystemClock
-from flowctl.model.call_events import BATCH, lives_of, packed
+from flowctl.model.call_events import BATCH, Attempt, packed
 from flowctl.model.calls import Call, Event
 from flowctl.model.commits import Finished
 from flowctl.model.ids import CallId
@@ -53,6 +55,9 @@ COLUMNS = (
     "replays",
 )
 _WITH_INPUT = (*COLUMNS, "input", "input_type")
+_origin = itemgetter(*map(COLUMNS.index, ("network", "processor", "worker", "agent")))
+_times = itemgetter(*map(COLUMNS.index, ("received_at", "started_at", "finished_at")))
+_STATUS = COLUMNS.index("status")
 _NO_ROWS = Rows((), ())
 _KEPT = {"id", "at"}
 _OPEN = ", ".join(f"'{status}'" for status in CallStatus if status not in TERMINAL)
@@ -119,7 +124,7 @@ class CommitRepository(Repository):
         groups = (
             Rows(_WITH_INPUT, rows),
             _results(ordered),
-            event_rows(self._told(ordered)),
+            event_rows(self._told(ordered, rows)),
             posted(self.database, outgoing) if outgoing else _NO_ROWS,
             keys(sent) if sent else _NO_ROWS,
         )
@@ -142,7 +147,8 @@ class CommitRepository(Repository):
         if sent:
             forget(self.database, sent)
         recorded = {outcome.call.id: outcome for outcome in reversed(batch) if outcome.record}
-        won = self._write_calls([recorded[id_] for id_ in sorted(recorded)])
+        rows = {id_: self._row(recorded[id_]) for id_ in sorted(recorded)}
+        won = upsert(self.database, "call", _WITH_INPUT, list(rows.values()), OUTCOME)
         mine = won | self._written_before(recorded, recorded.keys() - won)
         kept = [
             outcome
@@ -151,7 +157,7 @@ class CommitRepository(Repository):
         ]
         insert_new(self.database, "result", *_results(kept))
         told = [outcome for outcome in kept if outcome.call.id in won]
-        write_events(self.database, self._told(told))
+        write_events(self.database, self._told(told, [rows[e.call.id] for e in told]))
         loose = [outcome for outcome in batch if not outcome.record]
         if outgoing := [(e.call.id, out) for e in (*kept, *loose) for out in e.outgoing]:
             put(self.database, outgoing)
@@ -163,39 +169,38 @@ class CommitRepository(Repository):
         """Record running calls; a call with an outcome keeps it."""
         known = {call.id: call for call in calls}
         shown = self._running(list(known))
-        rows = [call_row(self.database, known[id_]) for id_ in sorted(known)]
-        written = upsert(self.database, "call", COLUMNS, rows, BEGINNING)
+        rows = {id_: call_row(self.database, known[id_]) for id_ in sorted(known)}
+        written = upsert(self.database, "call", COLUMNS, list(rows.values()), BEGINNING)
         fresh = [known[CallId(id_)] for id_ in sorted(written)]
-        fresh = [call for call in fresh if (call.id, call.attempt) not in shown]
-        write_events(self.database, self._lives((call, False, "") for call in fresh))
+        items = [Finished(call=call) for call in fresh if (call.id, call.attempt) not in shown]
+        write_events(self.database, self._told(items, [rows[item.call.id] for item in items]))
 
     def _running(self, ids: Sequence[str]) -> set[tuple[str, int]]:
         """Return the attempts recorded as running: their worker died, and they run again."""
         running = [CallRow.id.in_(list(ids)), CallRow.status == CallStatus.RUNNING]
         return set(select(self.database, [CallRow.id, CallRow.attempt], *running))
 
-    def _told(self, items: Sequence[Finished]) -> list[Event]:
-        """Return all events that follow from outcomes."""
-        lives = self._lives((item.call, item.is_told, item.traceparent) for item in items)
-        return [*lives, *(event for item in items for event in item.events)]
+    def _told(self, items: Sequence[Finished], rows: Sequence[Row]) -> list[Event]:
+        """Return all events that follow from outcomes, given the rows of their calls.
 
-    def _lives(self, told: Iterable[tuple[Call, bool, str]]) -> list[Event]:
-        """Return one event for all calls of the commit: one per call would halve the throughput."""
+        One event reports all calls of the commit: one per call would halve the throughput.
+        """
+        lives: defaultdict[tuple[str, str, str, str], list[Attempt]] = defaultdict(list)
+        for item, row in zip(items, rows, strict=True):
+            if item.call.started_at is not None:
+                lives[_origin(row)].append(_attempt(item, row))
         now = self.database.clock.now()
-        return [
+        batches = [
             Event(
                 id=0, at=now, kind=BATCH, object=processor, action="", network=network,
-                note=encode(packed(worker, agent, lives)),
+                note=encode(packed(worker, agent, attempts)),
             )
-            for (network, processor, worker, agent), lives in lives_of(told).items()
+            for (network, processor, worker, agent), attempts in lives.items()
         ]  # fmt: skip
-
-    def _write_calls(self, items: Sequence[Finished]) -> set[str]:
-        rows = [self._row(item) for item in items]
-        return upsert(self.database, "call", _WITH_INPUT, rows, OUTCOME)
+        return batches + [event for item in items for event in item.events]
 
     def _row(self, item: Finished) -> Row:
-        return (*call_row(self.database, item.call), *item.given)
+        return call_row(self.database, item.call) + (item.given.text, item.given.type)  # noqa: RUF005
 
     def _written_before(self, items: dict[CallId, Finished], lost: Iterable[str]) -> set[str]:
         """Return the calls recorded earlier by this very batch, if its answer was lost."""
@@ -243,9 +248,8 @@ def _results(items: Iterable[Finished]) -> Rows:
 
 def call_row(database: Database, call: Call) -> Row:
     """Return the columns of a call, in the order of `COLUMNS`."""
-    received, started, finished = map(
-        perhaps_micros, (call.received_at, call.started_at, call.finished_at)
-    )
+    received, started = perhaps_micros(call.received_at), perhaps_micros(call.started_at)
+    finished = perhaps_micros(call.finished_at)
     return (
         call.id,
         call.run_id,
@@ -267,15 +271,39 @@ def call_row(database: Database, call: Call) -> Row:
         call.duration,
         call.outputs,
         encode(call.failure) if call.failure else None,
-        _headline(call.failure),
+        _headline(call.failure) if call.failure else "",
         clean(call.output) if call.output else "",
         call.size,
         call.replays,
     )
 
 
-def _headline(failure: Failure | None) -> str:
-    return "" if failure is None else clean(f"{failure.type}: {failure.message}")[:500]
+def _attempt(item: Finished, row: Row) -> Attempt:
+    """Return the report of a call that has started; its row has the times as microseconds."""
+    call, (received, started, finished) = item.call, _times(row)
+    return Attempt(
+        call.id,
+        call.run_id,
+        call.socket,
+        row[_STATUS],
+        call.attempt,
+        call.parent,
+        call.plug,
+        call.replays,
+        started if received is None else received,
+        started,
+        0 if finished is None or row[_STATUS] == "running" else finished,
+        call.duration or 0.0,
+        call.outputs,
+        call.size,
+        f"{call.failure.type}: {call.failure.message}"[:500] if call.failure else "",
+        item.is_told,
+        item.traceparent,
+    )
+
+
+def _headline(failure: Failure) -> str:
+    return clean(f"{failure.type}: {failure.message}")[:500]
 
 
 def _trace(call: Call) -> tuple[Any, ...]:
