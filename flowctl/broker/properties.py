@@ -6,7 +6,7 @@ here. Headers of flowctl begin with `x-fc-`.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from itertools import compress
@@ -55,7 +55,6 @@ _COPIES = ("CC", "BCC")
 """Headers that make RabbitMQ copy a message into further queues."""
 _NOT_FOREIGN = (PREFIX, *_BROKERS_OWN)
 _SHORT = ("message_id", "correlation_id", "content_type", "reply_to")
-_NO_TEXTS = ("",) * len(_SHORT)
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MICROSECOND = timedelta(microseconds=1)
 _GATHERS = decoding.json_decoder(tuple[Gather, ...])
@@ -111,7 +110,7 @@ def from_properties(properties: Mapping[str, Any], body: bytes) -> Message:
             extra[header] = value
     call_id, run_id, content_type, reply_to = _read_short_strings(properties)
     call_id = call_id or new_id()
-    return Message(
+    message = Message(
         id=CallId(call_id),
         run_id=RunId(run_id or call_id),
         body=body,
@@ -119,8 +118,9 @@ def from_properties(properties: Mapping[str, Any], body: bytes) -> Message:
         reply_to=reply_to,
         sent_at=_read_time(properties.get("timestamp"), headers.get(_SENT)),
         extra=extra,
-        **fields,
     )
+    # To pass `fields` above would put all arguments into a dictionary first.
+    return msgspec.structs.replace(message, **fields) if fields else message
 
 
 def salvage(properties: Mapping[str, Any], body: bytes) -> Message:
@@ -220,9 +220,15 @@ def _encoded(what: str, text: str) -> bytes:
         raise Malformed(f"{what} is not text: {error.reason}") from error
 
 
-def _read_short_strings(properties: Mapping[str, Any]) -> list[str]:
+def _read_short_strings(properties: Mapping[str, Any]) -> Sequence[Any]:
     """Return the properties of `_SHORT`."""
-    values = list(map(properties.get, _SHORT, _NO_TEXTS))
+    get = properties.get
+    values = (
+        get("message_id", ""),
+        get("correlation_id", ""),
+        get("content_type", ""),
+        get("reply_to", ""),
+    )
     try:
         if _is_plain("".join(values)):
             return values

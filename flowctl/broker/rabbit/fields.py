@@ -38,7 +38,14 @@ def read_properties(data: bytes, at: int, end: int, flags: int) -> dict[str, Any
     properties: dict[str, Any] = {}
     try:
         for name, read in _plan(flags):
-            properties[name], at = read(data, at)
+            if read is read_short:  # most are: a call for each would double the time
+                start, at = at + 1, at + 1 + data[at]
+                try:
+                    properties[name] = data[start:at].decode()
+                except UnicodeDecodeError:
+                    properties[name] = data[start:at]
+            else:
+                properties[name], at = read(data, at)
     except _ERRORS:
         return UNREADABLE
     return properties if at == end else UNREADABLE

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import Counter, deque
 from collections.abc import Callable, Collection, Iterable
+from itertools import takewhile
 from typing import Generic, TypeVar
 
 T = TypeVar("T")
@@ -119,16 +120,13 @@ class UnsettledDeliveries(Generic[T]):
 
         Unknown numbers are left out: settling one twice would close the channel.
         """
-        known = {number for number in numbers if number in self.unsettled}
-        upto = 0
-        for number in self.unsettled:
-            if number not in known:
-                break
-            upto = number
+        known = self.unsettled.keys() & numbers
+        oldest = list(takewhile(known.__contains__, self.unsettled))
+        for (queue, consumer), count in Counter(map(self.unsettled.pop, known)).items():
+            self._forget(queue, consumer, count)
         for number in known:
-            self._forget(*self.unsettled.pop(number))
             del self.items[number]
-        return upto, sorted(number for number in known if number > upto)
+        return oldest[-1] if oldest else 0, sorted(known.difference(oldest))
 
     def lost(self) -> None:
         """Forget everything: the channel was closed, and all deliveries are repeated."""
@@ -139,9 +137,9 @@ class UnsettledDeliveries(Generic[T]):
         self._held.clear()
         self._parked.clear()
 
-    def _forget(self, queue: str, consumer: str) -> None:
-        self.per_queue[queue] -= 1
-        self.per_consumer[consumer] -= 1
+    def _forget(self, queue: str, consumer: str, count: int) -> None:
+        self.per_queue[queue] -= count
+        self.per_consumer[consumer] -= count
         if not self.per_consumer[consumer]:
             # Counts of ended consumers must not accumulate.
             del self.per_consumer[consumer]
