@@ -10,7 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 HELD_SECONDS = 0.1
-"""Seconds of work per executor that may wait in the worker."""
+"""Seconds of work per executor that may wait in the worker; see `_held`."""
 AHEAD_SECONDS = 0.01
 """Seconds of work that may be queued in one executor behind the running call."""
 LONG = 0.3
@@ -19,12 +19,15 @@ COMMIT_BATCH = 16
 """Number of outcomes to collect before a commit, if no sender waits for them."""
 MAX_LINGER = 0.04
 """Maximum seconds that an outcome waits for others."""
-LAST_BATCH, LAST_LINGER = 256, 0.7 * HELD_SECONDS
-"""The same for outcomes that send nothing. The rest of the held calls run during the commit."""
+LAST_BATCH, LAST_SHARE = 256, 0.7
+"""For outcomes that send nothing: their number, and the share of the held work for which they wait.
+The rest of the held calls run during the commit."""
 SHORT = 0.0001
 """Duration below which a call costs less than waking another process."""
 MAX_PREFETCH = 1024
 MAX_AHEAD = 64
+_OVERHEAD = 0.00005
+"""Seconds that a worker needs for a call, however short its function is."""
 _MEASURED = 8
 """Number of calls before the mean is used."""
 _WEIGHT = 0.05
@@ -61,13 +64,13 @@ def window(pace: MeanDuration, executors: int, *, stuck: bool = False) -> int:
     >>> window(MeanDuration(mean=0.2, seen=50), executors=4)
     5
     >>> window(MeanDuration(mean=0.001, seen=50), executors=1)
-    101
+    196
     """
     if executors <= 0:
         return 0
     if stuck or pace.mean >= LONG:
         return executors
-    return min(MAX_PREFETCH, executors + max(1, executors * _fitting(pace, HELD_SECONDS)))
+    return min(MAX_PREFETCH, executors + max(1, executors * _fitting(pace, _held(pace))))
 
 
 def ahead(pace: MeanDuration) -> int:
@@ -101,9 +104,13 @@ def linger(pace: MeanDuration, executors: int, *, sends: bool = True) -> float:
     0.04
     >>> linger(MeanDuration(mean=0.0005, seen=50), executors=2, sends=False)
     0.064
+    >>> linger(MeanDuration(mean=0.000005, seen=50), executors=1, sends=False)
+    0.0128
     """
-    batch, longest = (COMMIT_BATCH, MAX_LINGER) if sends else (LAST_BATCH, LAST_LINGER)
-    return min(longest, batch * pace.mean / max(1, executors)) if pace.known else 0.0
+    batch, longest = (COMMIT_BATCH, MAX_LINGER) if sends else (LAST_BATCH, LAST_SHARE * _held(pace))
+    return (
+        min(longest, batch * max(pace.mean / max(1, executors), _OVERHEAD)) if pace.known else 0.0
+    )
 
 
 def steady(present: int, wanted: int) -> int:
@@ -115,5 +122,16 @@ def steady(present: int, wanted: int) -> int:
     return present if abs(wanted - present) <= present // _TOLERATED else wanted
 
 
+def _held(pace: MeanDuration) -> float:
+    """Return the seconds of work to hold per executor.
+
+    Calls under 20 ms get up to twice as much: a commit costs as much cpu time as one of them.
+
+    >>> [round(_held(MeanDuration(mean=mean)), 3) for mean in (0.0, 0.005, 0.02, 0.2)]
+    [0.2, 0.175, 0.1, 0.1]
+    """
+    return max(HELD_SECONDS, 2 * HELD_SECONDS - 5 * pace.mean)
+
+
 def _fitting(pace: MeanDuration, seconds: float) -> int:
-    return int(seconds / max(pace.mean, 0.00005)) if pace.known else 0
+    return int(seconds / max(pace.mean, _OVERHEAD)) if pace.known else 0

@@ -15,7 +15,7 @@ from agentd.worker.active_call import ActiveCall
 from agentd.worker.batches import Commit
 from agentd.worker.executor_manager import RECALL_AFTER
 from agentd.worker.pool import STOP_LIMIT
-from agentd.worker.prefetch import LAST_LINGER, MAX_LINGER, MeanDuration
+from agentd.worker.prefetch import MAX_LINGER, MeanDuration
 from flowctl.model.messages import Outgoing
 from tests import crews
 from tests.flows import item, message, route
@@ -203,7 +203,7 @@ def test_the_prefetch_ignores_small_changes_of_short_calls_only(stand: Stand) ->
             found.append(stand.crew.window())
         return found
 
-    assert windows(0.0049, 0.0051, 0.0049, 0.0099) == [21, 21, 21, 11]
+    assert windows(0.0049, 0.0051, 0.0049, 0.0099) == [36, 36, 36, 16]
     assert windows(0.2, 0.4) == [2, 1]
 
 
@@ -216,4 +216,4 @@ def test_outcomes_wait_longest_if_nothing_depends_on_them(stand: Stand) -> None:
     )
     awaited = Commit(replace(call(3), message=message(reply_to="sender")), finished("c3"))
     waits = [stand.crew.linger(ended, []) for ended in ([last], [last, sending], [last, awaited])]
-    assert waits == [LAST_LINGER, MAX_LINGER, 0.0]
+    assert waits == [pytest.approx(0.1225), MAX_LINGER, 0.0]
