@@ -29,8 +29,8 @@ from agentd.worker.active_call import ActiveCall
 from agentd.worker.assignment_watcher import arguments_of
 from agentd.worker.builtin_processors import BuiltinProcessors
 from agentd.worker.cancellations import Cancellations
-from agentd.worker.executor_manager import call_head
 from agentd.worker.executor_setup import scratch_of, setup_of, tasks_of
+from agentd.worker.executors import call_head
 from agentd.worker.frames import Frame, Kind
 from agentd.worker.identity import Identity
 from agentd.worker.outcomes import handle_frame, take_output, timed_out

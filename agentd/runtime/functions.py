@@ -63,14 +63,15 @@ class Python:
             return self._test(call, body)
         result, offered = self._call(call["task"], call, body)
         if not offered and type(result) in PLAIN:
-            return Outcome(*write_value(result, self._limit))
+            content_type, body = write_value(result, self._limit)
+            return Outcome(content_type, body)
         emitter = Emitter(wire, call, offered, self._limit)
         return emitter.finish(*self._unfold(result, emitter))
 
     def _call(self, name: str, call: dict[str, Any], body: bytes) -> tuple[Any, dict[str, Any]]:
         task = self._tasks.get(name) or self._find(name)
         value = read_input(call, body)
-        offered = {name: MAKE[name](call) for name in task.offers}
+        offered = {name: MAKE[name](call) for name in task.offers} if task.offers else {}
         return task.call(value, call, offered), offered
 
     def _test(self, call: dict[str, Any], body: bytes) -> Outcome:

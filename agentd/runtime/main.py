@@ -16,8 +16,8 @@ from .console import Console
 from .failures import failure_of
 from .functions import Python
 from .process import die_with, lift, limit_resources
-from .values import Outcome, encode
-from .wire import BROKEN, DONE, FAILED, READY, SETUP, STOP, Wire
+from .values import JSON, Outcome, encode
+from .wire import BROKEN, DONE, FAILED, READY, ROUTE, SETUP, SHORT_CALL, STOP, Wire
 
 if TYPE_CHECKING:
     from .programs import Command
@@ -70,6 +70,10 @@ def answer(
     if isinstance(outcome, dict):
         wire.send(FAILED, encode(dict(outcome, id=call_id, duration=round(duration, 6))))
         return
+    is_plain = outcome.content_type == JSON and outcome.routes is None and not outcome.generator
+    if is_plain and "short" in call:
+        wire.send(DONE, f'{{"duration":{int(duration * 1e6 + 0.5)}e-6}}', outcome.body)
+        return
     generator = "true" if outcome.generator else "false"
     routes = "null" if outcome.routes is None else encode(outcome.routes)
     # Not by `encode`: that would take a tenth of the time of a small call.
@@ -96,10 +100,16 @@ def serve(wire: Wire) -> int:
         return 3
     console.capture.finish()
     version = ".".join(map(str, sys.version_info[:3]))
-    wire.send(READY, encode({"pid": os.getpid(), "python": version, "tasks": tasks}))
+    ready = {"pid": os.getpid(), "python": version, "tasks": tasks, "short_calls": True}
+    wire.send(READY, encode(ready))
+    route: dict[str, Any] = {}
     while (frame := wire.receive()) is not None and frame[0] != STOP:
-        if wire.may_begin():
-            answer(wire, console, source, frame[1], frame[2])
+        kind, head, body = frame
+        if kind == ROUTE:
+            route = head
+        elif wire.may_begin():
+            call = {**route, "id": head[0], "short": head} if kind == SHORT_CALL else head
+            answer(wire, console, source, call, body)
     source.stop()
     if frame is None:
         os._exit(0)  # the worker is gone: threads of user code must not keep this process alive

@@ -96,11 +96,17 @@ class Output(dict):  # type: ignore[type-arg]
             sys.stdout.write(f"{name}: {value}\n")
 
 
+def _context(call: dict[str, Any]) -> Context:
+    """Return the context of a call; a SHORT_CALL replaces some values of its ROUTE."""
+    own = zip(("call_id", "run_id", "attempt", "parent"), call.get("short", ()))
+    return Context(**{**(call.get("context") or {}), **dict(own)})
+
+
 MAKE: dict[str, Callable[[dict[str, Any]], Any]] = {
     "plugs": lambda call: {},
     "output": lambda call: Output(),
     "routes": lambda call: dict.fromkeys(call.get("routes") or call.get("plugs") or (), False),
-    "context": lambda call: Context(**(call.get("context") or {})),
+    "context": _context,
     "emit": lambda call: lambda channel, value: emit(call, channel, value),
 }
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from typing import Any, NamedTuple, NoReturn
+from typing import Any, NoReturn
 
 JSON, BYTES = "application/json", "application/octet-stream"
 
@@ -16,13 +16,20 @@ class Fault(Exception):
         self.kind = kind
 
 
-class Outcome(NamedTuple):
+class Outcome:
     """The result of a call that did not fail."""
 
-    content_type: str
-    body: bytes
-    generator: bool = False
-    routes: list[str] | None = None
+    __slots__ = ("body", "content_type", "generator", "routes")
+
+    def __init__(
+        self,
+        content_type: str,
+        body: bytes,
+        generator: bool = False,
+        routes: list[str] | None = None,
+    ) -> None:
+        self.content_type, self.body = content_type, body
+        self.generator, self.routes = generator, routes
 
 
 def _refuse_constant(name: str) -> NoReturn:
@@ -39,16 +46,20 @@ def _refuse_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 
 
 _strict = json.JSONDecoder(object_pairs_hook=_refuse_duplicates, parse_constant=_refuse_constant)
-_scan = _strict.raw_decode
-scan_head = json.JSONDecoder().raw_decode
+_scan: Any = _strict.scan_once  # type: ignore[attr-defined]
+scan: Any = json.JSONDecoder().scan_once  # type: ignore[attr-defined]
+"""Returns the value at an offset of a text, and its end."""
 encode = json.JSONEncoder(allow_nan=False, ensure_ascii=False, separators=(",", ":")).encode
+
+
+_CONSTANTS = {None: b"null", True: b"true", False: b"false"}
 
 
 def parse(text: str) -> Any:
     """Return the value of a JSON text; raises ValueError for what is not strict JSON."""
     try:
-        value, end = _scan(text)
-    except (StopIteration, json.JSONDecodeError):  # some versions accept the first one
+        value, end = _scan(text, 0)
+    except (StopIteration, json.JSONDecodeError):
         value, end = None, -1
     return value if end == len(text) else _strict.decode(text)
 
@@ -85,11 +96,18 @@ def _is_json(content_type: str) -> bool:
 
 def write_value(value: Any, limit: int) -> tuple[str, bytes]:
     """Return content type and body of a result."""
-    is_bytes = isinstance(value, (bytes, bytearray, memoryview))
+    content_type = JSON
     try:
-        body = bytes(value) if is_bytes else encode(value).encode()
+        if type(value) is int:  # `encode` sets up an encoder each time, which takes longer
+            body = b"%d" % value
+        elif value is None or type(value) is bool:
+            body = _CONSTANTS[value]
+        elif isinstance(value, (bytes, bytearray, memoryview)):
+            content_type, body = BYTES, bytes(value)
+        else:
+            body = encode(value).encode()
     except (TypeError, ValueError, RecursionError, OverflowError) as error:
         raise Fault("result", f"the result cannot be sent as JSON: {error}") from error
     if 0 < limit < len(body):
         raise Fault("TooLarge", f"the result has {len(body)} bytes, the limit is {limit}")
-    return BYTES if is_bytes else JSON, body
+    return content_type, body

@@ -9,13 +9,14 @@ import struct
 import threading
 from typing import Any
 
-from .values import scan_head
+from .values import scan
 
-SETUP, CALL, STOP = 1, 2, 3
+SETUP, CALL, STOP, ROUTE, SHORT_CALL = 1, 2, 3, 4, 5
 READY, BROKEN, OUTPUT, YIELD, DONE, FAILED, EMIT = 10, 11, 12, 13, 14, 15, 16
 
 FRAME = struct.Struct(">BII")
 """Kind, bytes of the head, bytes of the body."""
+_FIXED = FRAME.size
 _CHUNK = 64 << 10
 
 
@@ -28,17 +29,19 @@ class Wire:
         self._lock = threading.RLock()
         self._waiting: collections.deque[tuple[bytes, list[int]]] = collections.deque()
 
-    def receive(self) -> tuple[int, dict[str, Any], bytes] | None:
+    def receive(self) -> tuple[int, Any, bytes] | None:
         """Return the next frame, or None when the worker is gone."""
-        if not self._fill(FRAME.size):
+        buffer = self._buffer
+        if len(buffer) < _FIXED and not self._fill(_FIXED):
             return None
-        kind, head, body = FRAME.unpack_from(self._buffer)
-        start = FRAME.size + head
-        if not self._fill(start + body):
+        kind, head, body = FRAME.unpack_from(buffer)
+        start = _FIXED + head
+        end = start + body
+        if len(buffer) < end and not self._fill(end):
             return None
-        about = scan_head(self._buffer[FRAME.size : start].decode())[0]
-        payload = bytes(self._buffer[start : start + body])
-        del self._buffer[: start + body]
+        about = scan(buffer[_FIXED:start].decode(), 0)[0]
+        payload = bytes(buffer[start:end])
+        del buffer[:end]
         return kind, about, payload
 
     def send(self, kind: int, head: str, body: bytes = b"") -> None:
@@ -62,7 +65,8 @@ class Wire:
             self._sending = True
             while self._waiting:
                 frame, sent = self._waiting[0]  # a signal handler may raise between any two steps
-                sent.extend(map(self._socket.send, (frame[sum(sent) :],)))
+                rest = memoryview(frame)[sum(sent) :] if sent else frame
+                sent.extend(map(self._socket.send, (rest,)))
                 if sum(sent) == len(frame):
                     self._waiting.popleft()
         except OSError:

@@ -15,12 +15,14 @@ from typing import Any
 
 from agentd.worker.active_call import ActiveCall
 from agentd.worker.batches import Commit
+from agentd.worker.ended_calls import EndedCalls
 from agentd.worker.executors import Executor, Phase
 from agentd.worker.frames import Frame, Kind
 from agentd.worker.launch import reap_orphans
 from agentd.worker.outcomes import (
     cancelled,
     crashed,
+    done,
     handle_frame,
     take_output,
     timed_out,
@@ -37,6 +39,7 @@ log = logging.getLogger(__name__)
 
 RECALL_AFTER = 0.05
 """Seconds that a call may run before the calls queued behind it are recalled."""
+_DONE = Kind.DONE  # to look up a member takes as long as a call of a function
 _is_awaited, _sends = attrgetter("item.is_awaited"), attrgetter("finished.outgoing")
 
 
@@ -71,6 +74,7 @@ class ExecutorManager:
         self._clock = clock
         self._closing = False
         self._window = 0
+        self._ended = EndedCalls()
 
     def set_pace(self, pace: MeanDuration) -> None:
         """Set the duration of calls, which decides how many an executor is given."""
@@ -78,14 +82,15 @@ class ExecutorManager:
 
     def take(self, item: ActiveCall) -> Executor | None:
         """Give the call to an executor and return it; None if none may take another."""
-        executor = self.pool.choose(self._ahead, self._clock.monotonic(), self._packed)
+        now = self._clock.monotonic()
+        executor = self.pool.choose(self._ahead, now, self._packed)
         if executor is None:
             return None
         item.mask = executor.mask
         executor.calls.append(item)
         if len(executor.calls) == 1:
-            self._mark_started(item)
-        executor.send(Kind.CALL, call_head(item), item.body)
+            item.started, item.started_at = now, self._clock.now()
+        executor.send_call(item)
         return executor
 
     def running(self) -> list[ActiveCall]:
@@ -117,7 +122,8 @@ class ExecutorManager:
             return 0.0
         serving = self.pool.serving()
         is_idle = sum(not executor.calls for executor in serving) > len(ready)
-        return 0.0 if is_idle else linger(self.pace, len(serving), sends=any(map(_sends, ended)))
+        most = 0.0 if is_idle else linger(self.pace, len(serving), sends=any(map(_sends, ended)))
+        return max(0.0, most - self._ended.waited)
 
     def handle_events(self, executor: Executor, stream: str | None, events: int) -> None:
         """Handle selector events of an executor: its socket, or an output pipe."""
@@ -134,14 +140,18 @@ class ExecutorManager:
     def recall(self) -> float:
         """Do the work that cannot wait for the next tick; return when to call this again.
 
-        Calls queued behind a long one are recalled, and executors over their memory limit are
-        killed.
+        Collected outcomes are reported, calls queued behind a long one are recalled, and executors
+        over their memory limit are killed.
         """
-        busy = self.pool.working()
-        return min(self._recall_waiting(busy), self._limit_memory(busy)) if busy else inf
+        now, busy = self._clock.monotonic(), self.pool.working()
+        if now >= self._ended.due:
+            self._report_ended(now)
+        if not busy:
+            return self._ended.due
+        return min(self._recall_waiting(busy, now), self._limit_memory(busy, now), self._ended.due)
 
-    def _limit_memory(self, busy: Sequence[Executor]) -> float:
-        now, due = self._clock.monotonic(), inf
+    def _limit_memory(self, busy: Sequence[Executor], now: float) -> float:
+        due = inf
         for executor in busy:
             if not executor.memory.limit or not executor.calls:
                 continue
@@ -152,8 +162,8 @@ class ExecutorManager:
                 due = min(due, executor.memory.due)
         return due
 
-    def _recall_waiting(self, busy: Sequence[Executor]) -> float:
-        now, due = self._clock.monotonic(), inf
+    def _recall_waiting(self, busy: Sequence[Executor], now: float) -> float:
+        due = inf
         for executor in busy:
             if len(executor.calls) < 2:
                 continue
@@ -217,12 +227,10 @@ class ExecutorManager:
     def close(self) -> None:
         """Kill every executor with all its processes."""
         self._closing = True
+        self._report_ended(self._clock.monotonic())
         for executor in self.pool:
             executor.kill()
             self.pool.remove_dead(executor)
-
-    def _mark_started(self, item: ActiveCall) -> None:
-        item.started, item.started_at = self._clock.monotonic(), self._clock.now()
 
     def _read_frames(self, executor: Executor) -> None:
         try:
@@ -238,11 +246,20 @@ class ExecutorManager:
         # Text from the output pipes is assigned to the call before the first frame: it has no call id.
         for stream in executor.readable_streams():
             self._drain(executor, stream)
+        calls, clock = executor.calls, self._clock
         for frame in frames:
-            self._handle_frame(executor, frame, ended)
+            if frame.kind is _DONE and calls:
+                ended.append(self._finish(executor, done(calls[0], frame, clock)))
+            else:
+                self._handle_frame(executor, frame, ended)
         if ended:
-            self.set_pace(self.pace)
-            self._callbacks.ended(ended)
+            now = clock.monotonic()
+            if not self._ended.add(ended, now) or not calls:
+                self._report_ended(now)
+
+    def _report_ended(self, now: float) -> None:
+        self.set_pace(self.pace)
+        self._ended.give(self._callbacks.ended, now)
 
     def _handle_frame(
         self, executor: Executor, frame: Frame, ended: list[tuple[ActiveCall, CallEnd]]
@@ -251,6 +268,7 @@ class ExecutorManager:
             self._reject_oversized(executor)
         elif frame.kind is Kind.READY:
             executor.memory.mark_loaded()
+            executor.reads_short_calls = bool(frame.head.get("short_calls"))
             self.pool.succeeded(executor, self._clock.monotonic())
             self._callbacks.ready(frame.head)
         elif frame.kind is Kind.BROKEN:
@@ -265,8 +283,10 @@ class ExecutorManager:
         item = executor.calls.popleft()
         self.pace.observe(outcome.duration)
         if executor.calls:
-            self._mark_started(executor.calls[0])
-        self.pool.stop_if_idle(executor)
+            following = executor.calls[0]
+            following.started, following.started_at = self._clock.monotonic(), outcome.finished_at
+        else:
+            self.pool.stop_if_idle(executor)
         return item, outcome
 
     def _abort(self, executor: Executor, outcome: CallEnd) -> None:
@@ -337,28 +357,6 @@ class ExecutorManager:
             self._selector.unregister(number)
         if shown := idle.finish() if text is None else idle.feed(text):
             log.info("%s", shown.rstrip(), extra={"stream": stream})
-
-
-def call_head(item: ActiveCall) -> dict[str, Any]:
-    """Return the head of the CALL frame of a call."""
-    message, route = item.message, item.route
-    head = {
-        "id": message.id,
-        "task": route.socket.spec.task,
-        "content_type": item.content_type,
-        "named": item.named,
-        "plugs": route.plug_names,
-        "context": {
-            "call_id": message.id,
-            "run_id": message.run_id,
-            "socket": route.socket.name,
-            "attempt": message.attempt,
-            "network": route.network,
-            "parent": message.parent,
-        },
-        **route.extras,
-    }
-    return {**head, "parts": item.parts} if item.parts else head
 
 
 def _reason(head: dict[str, Any]) -> str:

@@ -20,8 +20,10 @@ from agentd.worker.launch import Launched, find_group
 from agentd.worker.masking import NO_SECRETS, Mask, MaskedStream
 from agentd.worker.memory import MemoryMonitor
 from agentd.worker.permits import Permits
+from agentd.worker.routing import Route
 
 _CHUNK = 256 * 1024
+_SHORT_CALL = Kind.SHORT_CALL
 
 Launch = Callable[[int], Launched | ContainedExecutor]
 """Starts the process of an executor, given the descriptor of its permits."""
@@ -43,6 +45,11 @@ class Executor:
     """Its GPUs; none if its processor reserves none."""
     is_full = False
     """Whether frames wait until its socket has room."""
+    reads_short_calls = False
+    """Whether it knows ROUTE and SHORT_CALL; after a downgrade, a worker starts older executors."""
+    _route: Route | None = None
+    _input = ("", False)
+    """With `_route`, what the last ROUTE frame described: content type, and whether it is named."""
 
     def __init__(
         self,
@@ -97,6 +104,19 @@ class Executor:
         """Queue a frame; `flush` writes it."""
         self._unsent += pack(kind, head, body)
         self._due += kind is Kind.CALL
+
+    def send_call(self, item: ActiveCall) -> None:
+        """Queue the frames of a call; what it shares with the previous call is not sent again."""
+        if item.parts or not self.reads_short_calls:
+            self.send(Kind.CALL, call_head(item), item.body)
+            return
+        if item.route is not self._route or (item.content_type, item.named) != self._input:
+            self._route, self._input = item.route, (item.content_type, item.named)
+            self.send(Kind.ROUTE, call_head(item))
+        message = item.message
+        head = message.id, message.run_id, message.attempt, message.parent
+        self._unsent += pack(_SHORT_CALL, head, item.body)
+        self._due += 1
 
     def recall(self) -> list[ActiveCall]:
         """Take back and return the calls that it has not started."""
@@ -174,6 +194,28 @@ class Executor:
             with contextlib.suppress(OSError):
                 os.close(stream)
         return status
+
+
+def call_head(item: ActiveCall) -> dict[str, Any]:
+    """Return the head of the CALL frame of a call."""
+    message, route = item.message, item.route
+    head = {
+        "id": message.id,
+        "task": route.socket.spec.task,
+        "content_type": item.content_type,
+        "named": item.named,
+        "plugs": route.plug_names,
+        "context": {
+            "call_id": message.id,
+            "run_id": message.run_id,
+            "socket": route.socket.name,
+            "attempt": message.attempt,
+            "network": route.network,
+            "parent": message.parent,
+        },
+        **route.extras,
+    }
+    return {**head, "parts": item.parts} if item.parts else head
 
 
 def _poller(*pipes: int) -> select.poll:

@@ -29,6 +29,10 @@ class Kind(IntEnum):
     SETUP = 1
     CALL = 2
     STOP = 3
+    ROUTE = 4
+    """The part of a CALL head that the following SHORT_CALL frames share."""
+    SHORT_CALL = 5
+    """Its head is the array of id, run, attempt and parent; its DONE omits the id and default values."""
     READY = 10
     BROKEN = 11
     OUTPUT = 12
@@ -49,7 +53,7 @@ class Frame(msgspec.Struct, frozen=True):
     body: bytes
 
 
-def pack(kind: Kind, head: dict[str, Any], body: bytes = b"") -> bytes:
+def pack(kind: Kind, head: object, body: bytes = b"") -> bytes:
     """Encode a frame."""
     text = _encode(head)
     return _FIXED.pack(kind, len(text), len(body)) + text + body

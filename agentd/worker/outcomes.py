@@ -39,10 +39,24 @@ def handle_frame(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd | None
     elif frame.kind is Kind.EMIT:
         item.emitted.take(_emission(item, frame, clock))
     elif frame.kind is Kind.DONE:
-        return _done(item, frame, clock)
+        return done(item, frame, clock)
     elif frame.kind is Kind.FAILED:
         return _failed(item, frame.head, clock)
     return None
+
+
+def done(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd:
+    """Return the outcome in a DONE frame."""
+    head, now = frame.head, clock.now()
+    outcome = CallEnd(item.started_at or now, now, float(head["duration"]), frame.body)
+    outcome.outputs = item.outputs
+    if item.transcript:
+        outcome.printed = _printed(item, is_killed=False)
+    if "content_type" in head:
+        outcome.content_type, outcome.routes = str(head["content_type"]), head.get("routes")
+        if head.get("generator"):
+            outcome.scatter, outcome.outputs = True, item.outputs or []
+    return outcome
 
 
 def crashed(item: ActiveCall, status: int, clock: Clock) -> CallEnd:
@@ -107,18 +121,6 @@ def _emission(item: ActiveCall, frame: Frame, clock: Clock) -> Event:
     return emission(item.message, place, channel, frame.body, clock.now())
 
 
-def _done(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd:
-    head = frame.head
-    outcome = _ended(item, None, clock, duration=float(head["duration"]))
-    outcome.result, outcome.content_type = frame.body, str(head["content_type"])
-    outcome.outputs = item.outputs
-    outcome.scatter = bool(head.get("generator"))
-    outcome.routes = head.get("routes")
-    if outcome.scatter and outcome.outputs is None:
-        outcome.outputs = []
-    return outcome
-
-
 def _failed(item: ActiveCall, head: dict[str, Any], clock: Clock) -> CallEnd:
     failure = Failure(
         type=str(head.get("type")),
@@ -135,12 +137,11 @@ def _clean(text: object) -> str:
 
 
 def _ended(
-    item: ActiveCall, failure: Failure | None, clock: Clock, *, duration: float | None = None
+    item: ActiveCall, failure: Failure, clock: Clock, *, duration: float | None = None
 ) -> CallEnd:
     now = clock.now()
-    if item.transcript:
-        # Only the executor measures the duration: without it, the call was ended while it ran.
-        _write_log(item, "stdout", item.transcript.finish(is_killed=duration is None))
+    # Only the executor measures the duration: without it, the call was ended while it ran.
+    printed = _printed(item, is_killed=duration is None)
     if duration is None:
         duration = max(0.0, clock.monotonic() - item.started) if item.started else 0.0
     return CallEnd(
@@ -148,5 +149,13 @@ def _ended(
         finished_at=now,
         duration=duration,
         failure=failure,
-        printed=item.transcript.text() if item.transcript else "",
+        printed=printed,
     )
+
+
+def _printed(item: ActiveCall, *, is_killed: bool) -> str:
+    """Log the last incomplete lines of a call that has ended, and return all that it printed."""
+    if not item.transcript:
+        return ""
+    _write_log(item, "stdout", item.transcript.finish(is_killed=is_killed))
+    return item.transcript.text()

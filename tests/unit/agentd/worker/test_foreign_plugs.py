@@ -13,7 +13,7 @@ from agentd.runtime.outputs import Emitter
 from agentd.runtime.values import Fault
 from agentd.runtime.wire import Wire
 from agentd.worker.builtin_processors import call_extras
-from agentd.worker.executor_manager import call_head
+from agentd.worker.executors import call_head
 from agentd.worker.routing import CallOutput, Route, settle
 from flowctl.model.flow import PlugKind
 from flowctl.model.messages import Failure

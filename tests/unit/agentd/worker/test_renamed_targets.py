@@ -12,7 +12,7 @@ from agentd.runtime.outputs import Emitter
 from agentd.runtime.values import Fault
 from agentd.runtime.wire import Wire
 from agentd.worker.builtin_processors import call_extras
-from agentd.worker.executor_manager import call_head
+from agentd.worker.executors import call_head
 from agentd.worker.routing import CallOutput, settle
 from flowctl.model.flow import PlugSpec
 from flowctl.model.naming import kept_name

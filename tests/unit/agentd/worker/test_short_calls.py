@@ -1,0 +1,126 @@
+"""Calls in short frames, and outcomes that are collected, with a real executor."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from agentd.worker import executors
+from agentd.worker.active_call import ActiveCall
+from agentd.worker.ended_calls import COLLECT_SECONDS, MAX_COLLECTED, EndedCalls
+from agentd.worker.frames import Kind, pack
+from agentd.worker.routing import CallEnd
+from flowctl.model.inputs import ARGUMENTS
+from flowctl.model.messages import Failure
+from tests import crews
+from tests.flows import NOW, item, plug, route
+
+CODE = """
+import time
+
+def rows(value, context):
+    if value == "hang":
+        time.sleep(60)
+    return value if isinstance(value, bytes) else [value, vars(context)]
+"""
+ROUTE = route()
+
+
+class Stand(crews.Stand):
+    code = CODE
+
+    def run(self, *items: ActiveCall) -> list[Any]:
+        self.ended.clear()
+        self.give(items)
+        self.turn_until(lambda: len(self.ended) == len(items))
+        return [
+            json.loads(end.result) if end.content_type == "application/json" else end.result
+            for _, end in self.ended
+        ]
+
+
+@pytest.fixture
+def stand(tmp_path: Path) -> Iterator[Stand]:
+    made = Stand(tmp_path)
+    yield made
+    made.crew.close()
+
+
+@pytest.fixture
+def kinds(monkeypatch: pytest.MonkeyPatch) -> list[Kind]:
+    sent: list[Kind] = []
+    monkeypatch.setattr(executors, "pack", lambda *frame: sent.append(frame[0]) or pack(*frame))
+    return sent
+
+
+def mixed() -> list[ActiveCall]:
+    return [
+        item(ROUTE, call_id="c1", body=b"1"),
+        item(ROUTE, call_id="c2", body=b"2", attempt=3, parent="c1"),
+        item(ROUTE, call_id="c3", body=b"3", content_type="text/plain"),
+        item(ROUTE, call_id="c4", body=b"4", content_type="application/octet-stream"),
+        item(ROUTE, call_id="c5", body=b'{"value": 5}'),
+        item(ROUTE, call_id="c6", body=b'{"value": 6}', content_type=ARGUMENTS),
+        item(
+            route(inbound=plug("a.b", "other.rows")),
+            call_id="c7",
+            body=b'{"value": 7}',
+            content_type=ARGUMENTS,
+        ),
+    ]
+
+
+def test_short_frames_mean_the_same_as_those_for_older_executors(
+    stand: Stand, kinds: list[Kind]
+) -> None:
+    short = stand.run(*mixed())
+    assert kinds[:3] == [Kind.ROUTE, Kind.SHORT_CALL, Kind.SHORT_CALL]
+    kinds.clear()
+    (executor,) = stand.crew.pool
+    executor.reads_short_calls = False
+    assert stand.run(*mixed()) == short
+    assert set(kinds) == {Kind.CALL}
+    assert short[1][1].items() >= {"call_id": "c2", "attempt": 3, "parent": "c1"}.items()
+
+
+def finish_one_of_two(stand: Stand) -> None:
+    stand.give([item(ROUTE, call_id="c1", body=b"1"), item(ROUTE, call_id="c2", body=b'"hang"')])
+    stand.turn_until(lambda: stand.crew.running()[0].message.id == "c2")
+    assert not stand.ended
+
+
+def test_a_collected_outcome_is_reported_in_time(stand: Stand) -> None:
+    finish_one_of_two(stand)
+    assert stand.crew.recall() == COLLECT_SECONDS
+    stand.clock.seconds = COLLECT_SECONDS
+    stand.crew.recall()
+    assert [call.message.id for call, _ in stand.ended] == ["c1"]
+
+
+def test_a_collected_outcome_is_reported_before_the_worker_ends(stand: Stand) -> None:
+    finish_one_of_two(stand)
+    stand.crew.close()
+    assert [call.message.id for call, _ in stand.ended] == ["c1"]
+
+
+def test_the_time_of_collecting_counts_as_lingering() -> None:
+    ended, waited = EndedCalls(), []
+    ended.add([(item(ROUTE), CallEnd(NOW, NOW, 0.005))], 1.0)
+    ended.give(lambda _: waited.append(ended.waited), 1.02)
+    assert [*waited, ended.waited] == pytest.approx([0.02, 0.0])
+
+
+def test_only_short_calls_that_nothing_waits_for_are_collected() -> None:
+    def may_wait(call: ActiveCall, duration: float = 0.005, count: int = 1, **more: Any) -> bool:
+        return EndedCalls().add([(call, CallEnd(NOW, NOW, duration, **more))] * count, 0.0)
+
+    assert may_wait(item(ROUTE))
+    assert not may_wait(item(ROUTE), duration=0.02)
+    assert not may_wait(item(ROUTE), count=MAX_COLLECTED)
+    assert not may_wait(item(ROUTE), failure=Failure(type="Error", message=""))
+    assert not may_wait(item(ROUTE, reply_to="sender"))
+    assert not may_wait(item(route(plug("parse.rows", "store.save"))))
