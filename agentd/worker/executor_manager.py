@@ -121,7 +121,9 @@ class ExecutorManager:
         if any(map(_is_awaited, ended)):
             return 0.0
         serving = self.pool.serving()
-        is_idle = sum(not executor.calls for executor in serving) > len(ready)
+        idle = sum(not executor.calls for executor in serving)
+        # Packed calls leave executors idle on purpose.
+        is_idle = (idle == len(serving) and not ready) if self._packed else idle > len(ready)
         most = 0.0 if is_idle else linger(self.pace, len(serving), sends=any(map(_sends, ended)))
         return max(0.0, most - self._ended.waited)
 

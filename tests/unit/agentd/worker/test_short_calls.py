@@ -11,13 +11,16 @@ import pytest
 
 from agentd.worker import executors
 from agentd.worker.active_call import ActiveCall
+from agentd.worker.batches import Commit
 from agentd.worker.ended_calls import COLLECT_SECONDS, MAX_COLLECTED, EndedCalls
 from agentd.worker.frames import Kind, pack
+from agentd.worker.prefetch import MeanDuration
 from agentd.worker.routing import CallEnd
 from flowctl.model.inputs import ARGUMENTS
 from flowctl.model.messages import Failure
 from tests import crews
 from tests.flows import NOW, item, plug, route
+from tests.stores import finished
 
 CODE = """
 import time
@@ -124,3 +127,16 @@ def test_only_short_calls_that_nothing_waits_for_are_collected() -> None:
     assert not may_wait(item(ROUTE), failure=Failure(type="Error", message=""))
     assert not may_wait(item(ROUTE, reply_to="sender"))
     assert not may_wait(item(route(plug("parse.rows", "store.save"))))
+
+
+def test_an_executor_that_packed_calls_leave_idle_does_not_end_lingering(tmp_path: Path) -> None:
+    stand, ended = Stand(tmp_path, executors=2), [Commit(item(ROUTE), finished("c1"))]
+    try:
+        stand.crew.set_pace(MeanDuration(mean=0.00001, seen=50))
+        assert stand.crew.linger(ended, []) == 0.0
+        stand.crew.take(item(ROUTE))
+        assert stand.crew.linger(ended, []) > 0.0
+        stand.crew.set_pace(MeanDuration(mean=0.001, seen=50))
+        assert stand.crew.linger(ended, []) == 0.0
+    finally:
+        stand.crew.close()
