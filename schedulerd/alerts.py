@@ -30,7 +30,6 @@ from flowctl.planning.schedule import next_due
 from flowctl.services import alerts, certificates
 from flowctl.services.certificates import Certificate
 from flowctl.services.control import Control
-from flowctl.services.queues import specs_of
 from schedulerd.event_adaptors import Adaptors
 from schedulerd.flow_cache import CachedFlows
 from schedulerd.snapshot import SnapshotReader
@@ -122,14 +121,15 @@ class AlertMonitor:
         }
 
     def _queues(self, model: CachedFlows, depths: Mapping[str, Depth]) -> Readings:
-        specs = specs_of(model.sockets, model.plugs)
         now = self._control.clock.monotonic()
         levels = {
             name: add_measurement(self._levels.get(name, QueueTrend()), depth.ready, now)
             for name, depth in depths.items()
         }
         self._levels = levels
-        return dict(pair for spec in specs for pair in queue_readings(spec, depths, levels, now))
+        return dict(
+            pair for spec in model.queues for pair in queue_readings(spec, depths, levels, now)
+        )
 
     def _failed(self, now: datetime) -> Counter[tuple[str, str]]:
         wanted = CallFilter(

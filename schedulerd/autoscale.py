@@ -16,6 +16,7 @@ from flowctl.planning.autoscale import Demand, ScalingHistory, autoscale
 from flowctl.planning.health import should_run
 from flowctl.services.control import Control
 from schedulerd.flow_cache import FlowCache
+from schedulerd.quiet_queues import QuietQueues, awake
 
 log = logging.getLogger(__name__)
 
@@ -25,9 +26,12 @@ Key = tuple[str, str]
 class Autoscaler:
     """Scales all processors with `scale`, in one term."""
 
-    def __init__(self, control: Control, flow_cache: FlowCache) -> None:
+    def __init__(
+        self, control: Control, flow_cache: FlowCache, quiet: QuietQueues | None = None
+    ) -> None:
         self._control = control
         self._flow_cache = flow_cache
+        self._quiet = quiet or QuietQueues()
         self._memory: dict[Key, ScalingHistory] = {}
 
     def run(self) -> int:
@@ -40,8 +44,14 @@ class Autoscaler:
         for name, key in model.consumers.items():
             if key in queues:
                 queues[key].append(name)
-        depths = self._control.broker.depth({name for names in queues.values() for name in names})
-        busy = _busy(self._control.store.fleet.workers())
+        workers = self._control.store.fleet.workers()
+        busy, active, quiet = _busy(workers), awake(workers), self._quiet.names
+        depths = self._control.broker.depth(
+            name
+            for key, names in queues.items()
+            for name in names
+            if key in active or name not in quiet
+        )
         now = self._control.clock.monotonic()
         changed = 0
         for processor in scaled:

@@ -6,9 +6,11 @@ import threading
 
 from msgspec import Struct
 
+from flowctl.broker.base import QueueSpec
 from flowctl.model.flow import Plug, Processor, Socket
-from flowctl.model.naming import with_queue
+from flowctl.model.naming import dead_queue, with_queue
 from flowctl.services.control import Control
+from flowctl.services.queues import specs_of
 
 REVISION_MAX_AGE = 1.5
 """Seconds for which threads reuse a revision that another thread has read."""
@@ -23,6 +25,9 @@ class CachedFlows(Struct, frozen=True, kw_only=True):
     plugs: tuple[Plug, ...]
     consumers: dict[str, tuple[str, str]]
     """Network and name of the processor that consumes each queue."""
+    owners: dict[str, tuple[str, str]]
+    """The same for all queues, including those of dead letters."""
+    queues: tuple[QueueSpec, ...]
 
 
 class FlowCache:
@@ -58,10 +63,13 @@ class FlowCache:
         consumers = {socket.queue: (socket.network, socket.processor) for socket in sockets}
         for plug in with_queue(plugs):
             consumers[plug.queue] = (plug.network, plug.spec.target.partition(".")[0])
+        dead = {dead_queue(socket.queue): consumers[socket.queue] for socket in sockets}
         return CachedFlows(
             revision=revision,
             processors=tuple(processors),
             sockets=tuple(sockets),
             plugs=tuple(plugs),
             consumers=consumers,
+            owners=consumers | dead,
+            queues=tuple(specs_of(sockets, plugs)),
         )

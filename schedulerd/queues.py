@@ -13,7 +13,6 @@ from flowctl.errors import QueueMismatch
 from flowctl.model.calls import Event
 from flowctl.services import renames
 from flowctl.services.control import Control
-from flowctl.services.queues import specs_of
 from schedulerd.flow_cache import CachedFlows, FlowCache
 from schedulerd.queue_replacement import (
     in_use,
@@ -21,6 +20,7 @@ from schedulerd.queue_replacement import (
     restore_messages,
     unfinished_replacements,
 )
+from schedulerd.quiet_queues import QuietQueues, Turns
 
 log = logging.getLogger(__name__)
 
@@ -33,10 +33,17 @@ RETRY_DELAY = 30.0
 class QueueSync:
     """The queues declared so far, in one term."""
 
-    def __init__(self, control: Control, flow_cache: FlowCache, every: float) -> None:
+    def __init__(
+        self,
+        control: Control,
+        flow_cache: FlowCache,
+        every: float,
+        quiet: QuietQueues | None = None,
+    ) -> None:
         self._control = control
         self._flow_cache = flow_cache
         self._every = every
+        self._quiet, self._turns = quiet or QuietQueues(), Turns()
         self._declared: dict[str, QueueSpec] = {}
         self._revision = -1
         self._full_at = float("-inf")
@@ -45,7 +52,7 @@ class QueueSync:
         self._was_renamed = self._has_late = False
 
     def run(self) -> int:
-        """Declare new queues, and all of them periodically; return the number declared.
+        """Declare new queues, and all periodically, quiet ones in turns; return the number declared.
 
         Raises:
             QueueMismatch: a queue could not be replaced yet.
@@ -53,11 +60,14 @@ class QueueSync:
         model = self._flow_cache.fresh()
         now = self._control.clock.monotonic()
         if now - self._full_at >= self._every:
-            self._declared, self._full_at, self._revision = {}, now, -1
+            quiet = self._quiet.names
+            kept = quiet.difference(self._turns.take(quiet))
+            self._declared = {name: spec for name, spec in self._declared.items() if name in kept}
+            self._full_at, self._revision = now, -1
         wanted, fresh = self._declared, []
         if model.revision != self._revision:
             self._was_renamed = renames.are_recent(self._control)
-            wanted = {spec.name: spec for spec in specs_of(model.sockets, model.plugs)}
+            wanted = {spec.name: spec for spec in model.queues}
             fresh = [spec for name, spec in wanted.items() if self._declared.get(name) != spec]
         self._declare(fresh, now)
         # Canvases that were started before a renaming send their steps to the former names.

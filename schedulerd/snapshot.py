@@ -11,8 +11,8 @@ from flowctl.errors import BrokerUnavailable
 from flowctl.model.placement import Fleet
 from flowctl.services import obstacles
 from flowctl.services.control import Control
-from flowctl.services.queues import specs_of
 from schedulerd.flow_cache import REVISION_MAX_AGE, CachedFlows, FlowCache
+from schedulerd.quiet_queues import QuietQueues
 
 
 class Snapshot(Struct, frozen=True):
@@ -35,6 +35,7 @@ class SnapshotReader:
         self._control = control
         self._flow_cache = flow_cache
         self._good_for = good_for
+        self.quiet = QuietQueues()
         self._taken: tuple[float, Snapshot] | None = None
 
     def current(self) -> Snapshot:
@@ -44,17 +45,16 @@ class SnapshotReader:
             return self._taken[1]
         model = self._flow_cache.fresh()
         fleet = self._control.store.fleet.snapshot()
-        current = Snapshot(model, fleet, *self._queues(model))
+        current = Snapshot(model, fleet, *self._queues(model, fleet))
         self._taken = now, current
         return current
 
-    def _queues(self, model: CachedFlows) -> tuple[Mapping[str, Depth], str]:
+    def _queues(self, model: CachedFlows, fleet: Fleet) -> tuple[Mapping[str, Depth], str]:
         """Return the depths of all queues, and why the broker refuses messages."""
-        names = [spec.name for spec in specs_of(model.sockets, model.plugs)]
-        if not names:
+        if not model.queues:
             return {}, ""
         try:
-            depths = self._control.broker.depth(names)
+            depths = self.quiet.measure(model, fleet, self._control.broker.depth)
         except BrokerUnavailable as error:
             return {}, error.message
         return depths, obstacles.blocked(self._control)[0]

@@ -1,0 +1,145 @@
+"""The empty queues of idle processors are checked in turns, all others every time."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from flowctl.broker.base import Depth
+from flowctl.errors import BrokerUnavailable
+from flowctl.model.limits import Scale
+from flowctl.model.states import AgentStatus
+from flowctl.planning.placement import plan
+from flowctl.services.control import Control
+from schedulerd import quiet_queues
+from schedulerd.autoscale import Autoscaler
+from schedulerd.flow_cache import FlowCache
+from schedulerd.queues import QueueSync
+from schedulerd.quiet_queues import ROUNDS
+from schedulerd.snapshot import SnapshotReader
+from tests.unit.schedulerd.test_queues import worker_beat
+
+NAMES = [f"p{number:02}" for number in range(ROUNDS)]
+QUEUE, DEAD = "shop.p20.rows", "shop.p20.rows.dead"
+
+
+class Stand:
+    """Idle processors whose queues have a consumer; two queues have their turn in each check."""
+
+    def __init__(self, control: Control, clock: Any) -> None:
+        self.control, self.clock = control, clock
+        self.reader = SnapshotReader(control, FlowCache(control))
+        self.depths: dict[str, Depth] = {}
+        self.asked: set[str] = set()
+        self.is_away = False
+        for name in NAMES:
+            self.depths |= {f"shop.{name}.rows": Depth(consumers=1)}
+            self.depths |= {f"shop.{name}.rows.dead": Depth()}
+            self.report(name, pid=0)
+
+    def report(self, name: str, *, pid: int) -> None:
+        beat = replace(worker_beat(f"{name}.deploy1"), name=name, processor=name, pid=pid)
+        self.control.store.fleet.beat_worker(beat)
+
+    def depth(self, queues: Iterable[str]) -> dict[str, Depth]:
+        if self.is_away:
+            raise BrokerUnavailable("the broker does not answer")
+        names = set(queues)
+        self.asked |= names
+        return {name: self.depths[name] for name in names if name in self.depths}
+
+    def check(self) -> dict[str, Depth]:
+        self.clock.pass_(5)
+        self.asked = set()
+        return dict(self.reader.current().depths)
+
+
+@pytest.fixture
+def stand(
+    control: Control,
+    clock: Any,
+    declare: Callable[..., None],
+    beat: Callable[..., Any],
+    monkeypatch: pytest.MonkeyPatch,
+) -> Stand:
+    scale = Scale(min=1, max=3, queue=10, cooldown=60)
+    declare(**{name: {"idle_after": 60.0, "scale": scale} for name in NAMES})
+    beat(cpus=100)
+    control.store.fleet.place(plan(control.store.fleet.snapshot()).steps, term=None)
+    made = Stand(control, clock)
+    monkeypatch.setattr(control.broker, "depth", made.depth)
+    monkeypatch.setattr(quiet_queues, "LEAST", 1)
+    made.check()
+    return made
+
+
+def test_each_has_its_turn_and_all_are_reported(stand: Stand) -> None:
+    asked: set[str] = set()
+    for _ in range(ROUNDS):
+        assert stand.check() == stand.depths
+        assert len(stand.asked) == 2
+        asked |= stand.asked
+    assert asked == set(stand.depths)
+
+
+def test_those_of_a_processor_with_a_process_are_checked_every_time(stand: Stand) -> None:
+    stand.report("p20", pid=7)
+    for ready in (0, 3, 0, 5):
+        stand.depths[QUEUE] = Depth(ready=ready, consumers=1)
+        assert stand.check()[QUEUE].ready == ready
+
+
+def test_a_dead_letter_of_a_worker_between_two_checks_is_seen_and_followed(stand: Stand) -> None:
+    stand.clock.pass_(1)
+    stand.report("p20", pid=7)
+    stand.report("p20", pid=0)
+    for ready in (1, 2, 0):
+        stand.depths[DEAD] = Depth(ready=ready)
+        assert stand.check()[DEAD].ready == ready
+
+
+def test_none_is_quiet_while_its_agent_is_silent(stand: Stand) -> None:
+    stand.control.store.fleet.mark_agents(["h1"], AgentStatus.SUSPECT, term=None)
+    stand.check()
+    assert stand.asked == set(stand.depths)
+
+
+def test_one_without_its_consumer_has_all_checked_at_once(stand: Stand) -> None:
+    stand.depths = {name: Depth() for name in stand.depths} | {QUEUE: Depth(ready=4)}
+    assert stand.check()[QUEUE].ready == 4
+    stand.check()
+    assert stand.asked >= {f"shop.{name}.rows" for name in NAMES}
+
+
+def test_all_are_checked_after_an_outage(stand: Stand) -> None:
+    stand.is_away = True
+    assert stand.check() == {}
+    stand.is_away = False
+    stand.check()
+    assert stand.asked == set(stand.depths)
+
+
+def test_they_are_declared_in_turns_unless_one_is_missing(stand: Stand) -> None:
+    sync = QueueSync(stand.control, FlowCache(stand.control), 30.0, stand.reader.quiet)
+    assert sync.run() == 2 * len(NAMES)
+    stand.clock.pass_(30)
+    assert sync.run() == 2
+    stand.control.broker.delete(QUEUE)
+    del stand.depths[QUEUE]
+    while QUEUE in stand.check():
+        pass
+    stand.clock.pass_(30)
+    assert sync.run() == 3
+    assert QUEUE in stand.control.broker.queues()
+
+
+def test_autoscaling_measures_a_processor_as_soon_as_it_has_a_process(stand: Stand) -> None:
+    scaler = Autoscaler(stand.control, FlowCache(stand.control), stand.reader.quiet)
+    stand.asked = set()
+    assert (scaler.run(), stand.asked) == (0, set())
+    stand.report("p20", pid=7)
+    stand.depths[QUEUE] = Depth(ready=25, consumers=1)
+    assert (scaler.run(), stand.asked) == (1, {QUEUE})
