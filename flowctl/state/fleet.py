@@ -21,11 +21,19 @@ from flowctl.model.states import (
     DeploymentStatus,
     Desired,
 )
-from flowctl.state import agent_requests, flow_queries
+from flowctl.state import agent_requests
 from flowctl.state.assignments import assignments
 from flowctl.state.bulk_sql import chunks
 from flowctl.state.confirmations import forget_process, forget_worker
-from flowctl.state.database import Repository, reading, snapshot, telemetry_writing, writing
+from flowctl.state.database import (
+    Database,
+    Repository,
+    reading,
+    snapshot,
+    telemetry_writing,
+    writing,
+)
+from flowctl.state.fleet_rows import KnownProcessors, KnownRows
 from flowctl.state.placement import place, reservations
 from flowctl.state.removal import remove_if_idle
 from flowctl.state.rows import (
@@ -59,6 +67,14 @@ from flowctl.state.tables import (
 
 class Fleets(Repository):
     """Hosts, agents, deployments and workers."""
+
+    def __init__(self, database: Database) -> None:
+        super().__init__(database)
+        self._processors = KnownProcessors()
+        self._deployments = KnownRows(
+            Deployment, DeploymentRow, DeploymentRow.network, DeploymentRow.name
+        )
+        self._workers = KnownRows(Worker, WorkerRow, WorkerRow.name)
 
     @telemetry_writing
     def beat(self, beat: AgentBeat) -> Agent:
@@ -179,6 +195,8 @@ class Fleets(Repository):
     def workers(self, network: str = "", processor: str = "", agent: str = "") -> list[Worker]:
         """Return workers."""
         where = within(WorkerRow, network=network, processor=processor, agent=agent)
+        if not where:
+            return self._workers.read(self.database)
         return load(self.database, Worker, WorkerRow, *where)
 
     @snapshot
@@ -197,6 +215,12 @@ class Fleets(Repository):
         where = within(DeploymentRow, network=network, name=deployment_name)
         found = load(self.database, Deployment, DeploymentRow, *where)
         return next(iter(assignments(self.database, found)), None)
+
+    @snapshot
+    def any_assignment(self) -> Assignment | None:
+        """Return the assignment of some deployment, by the statements of `assignment`."""
+        found = select(self.database, [DeploymentRow.name, DeploymentRow.network], limit=1)
+        return self.assignment(*found[0]) if found else None
 
     @writing
     def report(
@@ -276,9 +300,9 @@ class Fleets(Repository):
         strategies = select(self.database, [NetworkRow.name, NetworkRow.strategy])
         return Fleet(
             revision=revision[0][0],
-            processors=tuple(flow_queries.processors(self.database)),
+            processors=self._processors.read(self.database),
             agents=tuple(self.agents()),
-            deployments=tuple(self.deployments()),
+            deployments=tuple(self._deployments.read(self.database)),
             workers=tuple(self.workers()),
             strategies=dict(strategies),
         )
