@@ -31,6 +31,7 @@ from agentd.event_sources import (
     StatusFileChanged,
     Watcher,
 )
+from agentd.idle_deployments import is_waking, spare_interpreter
 from agentd.inputs import (
     Adopted,
     AssignmentsRead,
@@ -54,6 +55,8 @@ IDLE_TICK = 1.0
 """Seconds between ticks while no deployment changes."""
 HEARTBEAT_INTERVAL = 2.0
 """Seconds between updates of the heartbeat file that workers check."""
+SPARE_INTERVAL = 2.0
+"""Seconds between checks whether a spare worker is needed, and runs."""
 PRUNE_INTERVAL = 3600.0
 """Seconds between removals of unused environments."""
 _FLUSH_TIMEOUT = 5.0
@@ -96,7 +99,7 @@ class Daemon:
         self._stop_workers = stop_workers
         self._code: int | None = None
         self._next_tick = 0.0
-        self._next_touch = 0.0
+        self._next_touch = self._next_spare = 0.0
         self._next_prune = clock.monotonic() + PRUNE_INTERVAL
         self._blind = False
         self.view = DaemonStatus(clock.monotonic(), "starts", "", 0, {}, 0)
@@ -183,6 +186,14 @@ class Daemon:
         if isinstance(answer, Started):
             self._watcher.watch(self._worker_processes.pidfd(command.key), command.key)
             _log.info("worker %s started, pid %d", command.name, answer.pid)
+        self._next_spare = 0.0
+
+    def _keep_spare(self, now: float) -> None:
+        states = self._machine.deployments.values()
+        # Preparing the next one would take CPU time from a call that waits.
+        if not any(is_waking(state, now) for state in states):
+            self._next_spare = now + SPARE_INTERVAL
+            self._worker_processes.keep_spare(spare_interpreter(states))
 
     def _exit(self, command: Exit) -> None:
         asked = f"; run `flowctl start agent {self._machine.agent}` to serve again"
@@ -206,6 +217,8 @@ class Daemon:
         if now >= self._next_touch:
             self._next_touch = now + HEARTBEAT_INTERVAL
             self._renew_heartbeat()
+        if now >= self._next_spare:
+            self._keep_spare(now)
         if now >= self._next_prune:
             self._next_prune = now + PRUNE_INTERVAL
             self._builders.prune(self._machine.environment_keys())

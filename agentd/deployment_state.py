@@ -99,6 +99,7 @@ class DeploymentState:
     """What its last worker served, if that ended because it had no calls: see `idle_deployments`."""
     recorded_idle: str = ""
     watched: frozenset[str] = frozenset()
+    waking_until: float = 0.0
     finished: bool = False
     reported: tuple[DeploymentStatus, str] | None = None
     beat_at: float = 0.0

@@ -6,16 +6,21 @@ starts a worker for the first message.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Iterable, Iterator
 
 import msgspec
 
 from agentd.daemon_actions import Command, RecordIdle, WatchQueues
 from agentd.deployment_state import DeploymentState, reset_failures
 from agentd.deployment_status import IDLE
+from agentd.worker.fork_requests import allows_spare
 from flowctl.model.placement import Assignment
 from flowctl.model.reports import WorkerBeat
 from flowctl.model.states import Desired, WorkerStatus
+
+WAKING = 0.5
+"""Seconds for which a worker that starts for a message is not reported: most run by then."""
 
 
 def served(wanted: Assignment) -> str:
@@ -56,6 +61,37 @@ def rests(state: DeploymentState, now: float) -> bool:
     is_built = state.environment is not None and state.environment_version == state.version
     is_pending = state.worker or state.building or state.error or now < state.retry_at
     return bool(state.idle) and is_built and not is_pending
+
+
+def wake(state: DeploymentState, now: float) -> None:
+    """Record that a message waits for a deployment."""
+    if state.idle:
+        state.waking_until = now + WAKING
+    state.idle, state.watched = "", frozenset()
+
+
+def is_waking(state: DeploymentState, now: float) -> bool:
+    """Return whether its worker has just been started for a message, and there is nothing to report yet.
+
+    These writes, and the scheduler's reaction to them, would delay the call.
+    """
+    if now >= state.waking_until or state.worker is None or state.must_stop:
+        return False
+    return state.worker.report is None or state.worker.report.status is WorkerStatus.STARTING
+
+
+def spare_interpreter(states: Iterable[DeploymentState]) -> str | None:
+    """Return the interpreter that most idle deployments could use; None if no message would start any.
+
+    It is empty if all of them need executors that are started for them.
+    """
+    watched = [state for state in states if state.watched]
+    usable = Counter(
+        state.environment.python
+        for state in watched
+        if state.environment and state.wanted and allows_spare(state.wanted.processor.spec)
+    )
+    return max(usable, key=usable.__getitem__, default="") if watched else None
 
 
 def _may_be_idle(state: DeploymentState) -> bool:

@@ -25,7 +25,7 @@ from agentd.deployment_state import (
     update_worker,
 )
 from agentd.deployment_status import describe
-from agentd.idle_deployments import as_idle, end_idle, follow_idle, rests
+from agentd.idle_deployments import as_idle, end_idle, follow_idle, is_waking, rests, wake
 from agentd.inputs import (
     UNKNOWN_VERSION,
     Adopted,
@@ -132,7 +132,7 @@ class Machine:
             for state in self._active()
             if state.wanted or state.worker
         ]
-        commands += self._report()
+        commands += self._report(now)
         self._resting |= {
             state.key: seen[0] for state, seen in self._described if rests(state, now)
         }
@@ -242,7 +242,7 @@ class Machine:
     @_handle.register
     def _message_arrived(self, event: MessageArrived, now: float) -> None:
         if state := self.deployments.get(event.key):
-            state.idle, state.watched = "", frozenset()
+            wake(state, now)
 
     @_handle.register
     def _stop(self, event: StopRequested, now: float) -> None:
@@ -260,11 +260,11 @@ class Machine:
     def _deployment(self, key: Key) -> DeploymentState:
         return self.deployments.setdefault(key, DeploymentState(key))
 
-    def _report(self) -> Iterator[Command]:
+    def _report(self, now: float) -> Iterator[Command]:
         for state, seen in self._described:
             if state.wanted is None or state.removed or state.finished:
                 continue
-            if seen != state.reported:
+            if seen != state.reported and not is_waking(state, now):
                 state.reported = seen
                 yield ReportDeployment(state.key, *seen)
 
@@ -279,9 +279,9 @@ class Machine:
         deployments = [
             self.deployments[key] for key in sorted(self._changed) if key in self.deployments
         ]
-        self._changed = set()
+        self._changed = {state.key for state in deployments if is_waking(state, now)}
         for state in deployments:
-            if state.recorded_worker:
+            if state.recorded_worker and state.key not in self._changed:
                 yield self._report_worker(state, now, measure=due)
 
     def _has_news(self, state: DeploymentState, now: float) -> bool:

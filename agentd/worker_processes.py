@@ -36,7 +36,7 @@ from agentd.inputs import (
     WorkerGone,
     WorkerReport,
 )
-from agentd.preloaded_process import PreloadedProcess
+from agentd.preloaded_process import PreloadedProcess, SpareWorker, SpareWorkers
 from agentd.processes import Identity
 from agentd.worker.identity import Identity as WorkerIdentity
 from agentd.worker.identity import read_identity
@@ -100,9 +100,8 @@ class WorkerProcesses:
         self._logs = settings.paths.logs / "workers"
         self._registry = WorkerRegistry(self.folder)
         self._processes: dict[Key, Process] = {}
-        self._preloaded = PreloadedProcess(preloaded, self._environment) if preloaded else None
-        self._idle: set[Key] = set()
-        """Deployments whose next worker is forked, as a message will wait for it."""
+        forking = PreloadedProcess(preloaded, self._environment)
+        self._spares = SpareWorkers(forking, agent) if preloaded else None
 
     def recover(self) -> Iterator[Adopted | WorkerGone | IdleRecovered]:
         """Yield the workers started before this agent restarted, and supervise those that run."""
@@ -161,51 +160,55 @@ class WorkerProcesses:
         )
 
     def start(self, command: StartWorker) -> Started | StartFailed:
-        """Start a worker; it is registered before and after."""
+        """Start a worker; it is registered before it begins, and with its pid as soon as that is known."""
+        if command.assignment.processor.spec.idle_after and not command.restarts:
+            self._prepare(command.key)  # hosts may have thousands of these
+        spare = self._spares.take(command) if self._spares else None
         entry = RegistryEntry(
             name=command.name,
             key=command.key,
-            token=secrets.token_hex(16),
+            token=spare.token if spare else secrets.token_hex(16),
             version=command.version,
             environment=command.environment,
             restarts=command.restarts,
+            identity=processes.identify(spare.pid) if spare else None,
         )
         try:
-            self._registry.write(entry)
-            reach("agent.journaled")
-            path = self._write_assignment(command, entry.token)
-            pid = self._spawn(command, [entry.token, str(path)])
-            reach("agent.spawned")
-        except OSError as error:
-            self._clean_up(command.name, entry.token)
-            return StartFailed(command.key, f"the worker cannot be started: {error}")
-        try:
+            pid = self._spawn(command, entry, spare)
             pidfd = os.pidfd_open(pid)
-        except ProcessLookupError:  # it was forked: only our own children wait until we reap them
+        except OSError as error:
+            if spare:
+                spare.dismiss()
             self._clean_up(command.name, entry.token)
-            return StartFailed(command.key, "the worker ended while it started")
+            # It was forked: only our own children wait until we reap them.
+            if isinstance(error, ProcessLookupError | ConnectionError):
+                return StartFailed(command.key, "the worker ended while it started")
+            return StartFailed(command.key, f"the worker cannot be started: {error}")
         self._processes[command.key] = Process(command.name, command.key, pidfd, entry.token)
-        self._register_pid(entry, pid)
+        if spare is None:
+            self._register_pid(entry, pid)
         return Started(command.key, pid)
 
-    def _spawn(self, command: StartWorker, arguments: list[str]) -> int:
-        log = self._log_path(command.name)
-        if command.assignment.processor.spec.idle_after and not command.restarts:
-            self._prepare(command.key)  # hosts may have thousands of these
-        if self._preloaded and command.key in self._idle:
-            self._idle.remove(command.key)  # if it crashes, its successor is our child: we see why
-            if pid := self._preloaded.fork(arguments, log):
-                return pid
-        return processes.spawn([*self._program, *arguments], self._environment, log)
+    def _spawn(self, command: StartWorker, entry: RegistryEntry, spare: SpareWorker | None) -> int:
+        # A message may wait for a spare worker, and no process outlives a power cut.
+        self._registry.write(entry, is_durable=spare is None)
+        reach("agent.journaled")
+        path, log = self._write_assignment(command, entry.token), self._log_path(command.name)
+        if spare:
+            spare.begin(path, log)
+        program = [*self._program, entry.token, str(path)]
+        pid = spare.pid if spare else processes.spawn(program, self._environment, log)
+        reach("agent.spawned")
+        return pid
 
     def _prepare(self, key: Key) -> None:
-        """Prepare to start a worker for a message at any time."""
-        if self._preloaded:
-            self._idle.add(key)
-            try:
-                self._preloaded.prepare()
-            except OSError as error:
-                _log.warning("cannot prepare the start of workers: %s", error)
+        if self._spares:
+            self._spares.expect(key)
+
+    def keep_spare(self, python: str | None) -> None:
+        """Keep a worker ready for the next message: see `SpareWorkers.keep`."""
+        if self._spares:
+            self._spares.keep(python)
 
     def _register_pid(self, entry: RegistryEntry, pid: int) -> None:
         try:
@@ -238,7 +241,7 @@ class WorkerProcesses:
             wakeup_pipe=str(self._path(command.name, "bell")),
             watches_queues=True,
         )
-        write_atomically(path, msgspec.json.encode(assignment))
+        write_atomically(path, msgspec.json.encode(assignment), is_durable=False)
         return path
 
     def drain(self, key: Key) -> None:

@@ -1,7 +1,7 @@
 """Registry on disk of the workers started on this host, for recovery when the agent restarts.
 
-An entry is synced to disk before its worker is started, with a token that the worker will carry,
-and again when its pid is known. So a worker can be found wherever the agent was killed.
+An entry is written before its worker is started, with a token that the worker will carry, and
+again if its pid is known only then. So a worker can be found wherever the agent was killed.
 """
 
 from __future__ import annotations
@@ -44,13 +44,13 @@ class WorkerRegistry:
         self._folder = folder
         folder.mkdir(parents=True, exist_ok=True, mode=0o700)
 
-    def write(self, entry: RegistryEntry) -> None:
+    def write(self, entry: RegistryEntry, *, is_durable: bool = True) -> None:
         """Write an entry to disk, replacing one of the same name.
 
         Raises:
             OSError: it cannot be written.
         """
-        write_atomically(self._path(entry.name), msgspec.json.encode(entry))
+        write_atomically(self._path(entry.name), msgspec.json.encode(entry), is_durable=is_durable)
 
     def delete(self, name: str) -> None:
         """Delete the entry of a process that has ended."""

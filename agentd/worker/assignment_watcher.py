@@ -35,6 +35,8 @@ _TIMEOUTS = current()
 CLAIM_LEASE = timedelta(seconds=_TIMEOUTS.claim_lease)
 _RENEW_INTERVAL = CLAIM_LEASE.total_seconds() / 4
 _REREAD_INTERVAL = 15.0
+DECLARE_AFTER = 5.0
+"""Seconds after which a worker that may have been started for a message declares its existing queues."""
 RECALL_INTERVAL = 6 * 3600.0
 """Seconds after which a worker forgets deleted cancellations, for which it reads all others again."""
 TICK, REST = 0.25, 2.0
@@ -82,6 +84,8 @@ class AssignmentWatcher:
         self._renewed = 0.0
         self._reported = ""
         self._last: Assignment | None = None
+        self._prepared: tuple[int, Assignment] | None = None
+        """The assignment that `prepare` got, and the revision before it was read."""
         self._declared: list[QueueSpec] = []
         self._tasks: tuple[Task, ...] | None = None
         self._is_notified = is_notified
@@ -170,7 +174,9 @@ class AssignmentWatcher:
     def _prepare_once(self) -> None:
         if self._prepare is None:
             return
+        revision = self._control.store.revision()
         if (assignment := self._read()) is not None:
+            self._prepared = revision, assignment
             self._prepare(assignment)
             if assignment.processor.spec.idle_after:  # a sender may be waiting already
                 self._control.broker.prepare_replies()
@@ -187,21 +193,35 @@ class AssignmentWatcher:
         is_quiet = revision == self._revision and now - self._listed < _REREAD_INTERVAL
         if is_quiet and not self._backups.is_pending:
             return
-        assignment = self._read()
+        prepared, self._prepared = self._prepared, None
+        assignment = prepared[1] if prepared and prepared[0] == revision else self._read()
         self._backups.answer(assignment)
         self._follow_ends()  # first: new queues are missing while no scheduler declares them
-        if assignment is not None and (needed := needed_queues(assignment)) != self._declared:
-            if other := provide(self._control, needed):
-                log.warning(
-                    "%s; the worker keeps its present queues until the scheduler replaces this one",
-                    other,
-                )
-            self._declared = needed
+        if assignment is not None and not self._provide(assignment):
+            now += DECLARE_AFTER - _REREAD_INTERVAL
         if assignment != self._last or self._revision < 0:
             self._assign(assignment)
         if assignment and (self._last is None or assignment.outbound != self._last.outbound):
             self._control.store.traffic.report_plugs(self._confirmation, assignment.outbound)
         self._last, self._revision, self._listed = assignment, revision, now
+
+    def _provide(self, assignment: Assignment) -> bool:
+        """Make sure that the queues exist; return False if they still have to be declared."""
+        needed = needed_queues(assignment)
+        if needed == self._declared:
+            return True
+        if self._revision < 0 and assignment.processor.spec.idle_after:
+            # A sender may be waiting, and declaring takes many more requests.
+            names = {spec.name for spec in needed}
+            if names == self._control.broker.depth(names).keys():
+                return False
+        if other := provide(self._control, needed):
+            log.warning(
+                "%s; the worker keeps its present queues until the scheduler replaces this one",
+                other,
+            )
+        self._declared = needed
+        return True
 
     def confirm(self, position: int) -> None:
         """Confirm at the next tick that this worker starts none of the calls cancelled up to a position."""

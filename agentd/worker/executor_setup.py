@@ -9,6 +9,7 @@ from typing import Any
 from agentd.allowed_sources import check_assignment
 from agentd.containers.setup import SCRATCH, check_environment, launcher, python_command
 from agentd.gpu_assignments import assign
+from agentd.worker import spare_executor
 from agentd.worker.builtin_processors import overrides
 from agentd.worker.executors import Executor, Launch
 from agentd.worker.frames import Kind
@@ -98,6 +99,9 @@ def make_executor(
     spec = assignment.processor.spec
     check_environment(spec, identity)
     variables = executor_variables(assignment, identity.secret_keys)
+    if executor := spare_executor.take(spec, identity):
+        executor.number, executor.since = number, now
+        return _set_up_spare(executor, assignment, identity)
     gpus = assign(Path(identity.status).parent, spec.resources.gpu, identity.token)
     if gpus is None:
         return None
@@ -111,6 +115,18 @@ def make_executor(
     executor.gpus = gpus
     executor.mask = Mask(variables.secrets)
     executor.send(Kind.SETUP, setup_of(assignment, identity) | {"scratch": scratch})
+    return executor
+
+
+def _set_up_spare(executor: Executor, assignment: Assignment, identity: Identity) -> Executor:
+    """Send the setup to an executor that was started before its folder existed."""
+    setup = setup_of(assignment, identity)
+    try:
+        scratch_of(identity).mkdir(exist_ok=True)
+    except OSError:
+        executor.close()
+        raise
+    executor.send(Kind.SETUP, setup | {"cwd": setup["cwd"] or setup["scratch"]})
     return executor
 
 

@@ -198,24 +198,25 @@ class _Entry(NamedTuple):
 
 def _processes() -> Iterable[_Entry]:
     """Read the process table, without zombies."""
-    for folder in Path("/proc").iterdir():
-        if not folder.name.isdecimal():
-            continue
-        try:
-            text = (folder / "stat").read_text(errors="replace")
-        except OSError:
-            continue
-        state, parent, group, session = text.rpartition(")")[2].split()[:4]
-        if state not in "ZX":
-            yield _Entry(int(folder.name), int(parent), int(group), int(session))
+    for pid in map(int, filter(str.isdecimal, os.listdir("/proc"))):  # noqa: PTH208 - see `_read`
+        if text := _read(pid, "stat"):
+            state, parent, group, session = text.rpartition(b")")[2].split(maxsplit=4)[:4]
+            if state not in b"ZX":
+                yield _Entry(pid, int(parent), int(group), int(session))
+
+
+def _read(pid: int, name: str) -> bytes:
+    """Return a file of a process, or nothing; `pathlib` would double the time of a scan."""
+    try:
+        with open(f"/proc/{pid}/{name}", "rb", buffering=0) as file:  # noqa: PTH123
+            return file.readall()
+    except OSError:
+        return b""
 
 
 def is_marked(pid: int, token: str) -> bool:
     """Return whether a process descends from this executor, or from one of this worker."""
-    try:
-        environment = Path("/proc", str(pid), "environ").read_bytes()
-    except OSError:
-        return False
+    environment = _read(pid, "environ")
     return bool(token) and f"\0{TOKEN_VARIABLE}={token}".encode() in b"\0" + environment
 
 

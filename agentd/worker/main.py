@@ -8,14 +8,16 @@ import logging
 import os
 import signal
 import threading
+from collections.abc import Callable
+from contextlib import ExitStack
 
-from agentd.worker.identity import read_identity
+from agentd.worker.identity import Identity, read_identity
 from agentd.worker.worker import Worker
 from flowctl.errors import FlowError
 from flowctl.hardening import hide, keep_capabilities
 from flowctl.log import set_up
-from flowctl.services.control import open_control
-from flowctl.settings import load
+from flowctl.services.control import Control, open_control
+from flowctl.settings import Settings, load
 
 _PR_SET_CHILD_SUBREAPER = 36
 _BROKEN_THREAD = 70
@@ -24,20 +26,29 @@ _NEW_OBJECTS = 20_000
 """Objects after which Python searches for garbage. With its default of 700, it examines each call that the
 worker holds several times, which takes an eighth of the worker's time."""
 
+Begin = Callable[[Settings, ExitStack], tuple[Identity, Control | None]]
+"""Returns the identity of a worker, and its connections if they are open already, to be closed by the stack."""
+
 
 def main(arguments: list[str]) -> int:
     """Run a worker; return its exit status."""
+    return run(lambda _settings, _stack: (read_identity(arguments[-1]), None))
+
+
+def run(begin: Begin) -> int:
+    """Set up this process and run the worker that `begin` returns; return its exit status."""
     try:
         hide()
         keep_capabilities()
         settings = load()
         set_up(settings.log_level, "json")
-        identity = read_identity(arguments[-1])
         threading.excepthook = _end
         gc.set_threshold(_NEW_OBJECTS)
         # Orphaned processes of user code become our children, so that they can be found and killed.
         ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
-        with open_control(settings, name=identity.worker) as control:
+        with ExitStack() as stack:
+            identity, control = begin(settings, stack)
+            control = control or stack.enter_context(open_control(settings, name=identity.worker))
             core = Worker(control, identity)
             for number in (signal.SIGTERM, signal.SIGINT):
                 signal.signal(number, lambda _number, _frame: core.stop())

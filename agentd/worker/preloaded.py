@@ -1,46 +1,44 @@
 """Forks workers from a process that has imported their modules: `python -m agentd.worker.preloaded PADDING`.
 
-Importing them takes most of the time that a worker needs to start. This process has one thread and no
-connection to broker or database. Its standard input is a socket to the agent: each request is
-answered with the process ID of a worker, which begins when the agent writes to the pipe that came
-with the request, and exits when the agent closes it. The process ends with the agent; workers do not.
+Importing them takes most of the time that a worker needs to start. When it forks, this process has one
+thread and no connection to broker or database. Its standard input is a socket to the agent: each request
+is answered with the process ID of a spare worker. That one prepares what it can, begins when the agent
+names a deployment on the socket that came with the request, and exits if the agent closes it instead.
+The process ends with the agent; workers that have begun do not.
 """
 
 from __future__ import annotations
 
 import ctypes
 import gc
+import logging
 import os
+import select
 import signal
 import socket
 import sys
+import threading
 from collections.abc import Sequence
+from contextlib import ExitStack
+from functools import cache, partial
 from importlib import import_module
 from pathlib import Path
+from typing import NoReturn
 
-import msgspec
-
+from agentd.worker import spare, spare_executor
+from agentd.worker.fork_requests import MAX_REQUEST, READY, BeginRequest, ForkRequest
+from agentd.worker.identity import Identity, read_identity
+from agentd.worker.main import run
 from flowctl import decoding
+from flowctl.hardening import hide
+from flowctl.services.control import Control, open_control
+from flowctl.settings import Settings, load
 
-MAX_REQUEST = 65536
-READY = b"ready"
-"""What the process sends when it can fork workers."""
-PADDING = 4096
-"""Bytes of the argument that makes room for the arguments of workers."""
-
-
-class Request(msgspec.Struct, frozen=True):
-    """Start a worker with these arguments, which writes into a log."""
-
-    arguments: tuple[str, ...]
-    log: str
+_WORKER = (sys.executable, "-m", "agentd.worker")
 
 
 def serve() -> None:
     """Answer requests until the agent closes the connection; in a worker, run it."""
-    from agentd.worker.main import main
-    from flowctl.hardening import hide
-
     hide()
     _show_arguments([sys.executable, "-m", "agentd.worker.preloaded"])  # without the padding
     _do_first_uses()
@@ -53,62 +51,100 @@ def serve() -> None:
         body, descriptors, _, _ = socket.recv_fds(connection, MAX_REQUEST, 1)
         if not body:
             return
-        request = decoding.decode(body, Request)
+        request = decoding.decode(body, ForkRequest)
         if os.fork():
             os.close(descriptors[0])
             continue
-        _become_worker(request)
+        _become_spare(request)
         connection.send(str(os.getpid()).encode())
         connection.close()
-        if os.read(descriptors[0], 1):
-            os.close(descriptors[0])
-            sys.exit(main(list(request.arguments)))
-        os._exit(0)
+        os.set_inheritable(descriptors[0], False)
+        _exit(run(partial(_begin, request, descriptors[0])))
 
 
 def _do_first_uses() -> None:
-    """Import the modules and analyse the types that a worker needs at its first call."""
-    from agentd.worker.identity import Identity
-    from flowctl.services.control import open_control
-    from flowctl.settings import load
-
+    """Import the modules, analyse the types and write the SQL that a worker needs at its first call."""
     settings = load()
     with open_control(settings) as control:
         for repository in ("accounts", "events", "fleet", "flows", "held_requests", "traffic"):
             getattr(control.store, repository)
         control.store.prepare_decoders()
+        spare.rehearse(control)
+    for thread in set(threading.enumerate()) - {threading.current_thread()}:
+        thread.join()  # it watched the connection
     kind = "embedded" if settings.broker.startswith("embedded:") else "rabbit"
     for name in ("broker.connect", f"broker.{kind}.broker", "services.requested_queues"):
         import_module(f"flowctl.{name}")
     import_module("encodings.idna")  # for the names of hosts
-    decoding.json_decoder(Identity)
+    for struct in (Identity, ForkRequest, BeginRequest):
+        decoding.json_decoder(struct)
 
 
-def _become_worker(request: Request) -> None:
+def _become_spare(request: ForkRequest) -> None:
     """Give this process what another program would have."""
     gc.enable()
     os.setsid()
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-    Path(request.log).parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-    null = os.open(os.devnull, os.O_RDONLY)
-    log = os.open(request.log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
-    for source, target in ((null, 0), (log, 1), (log, 2)):
+    _redirect(os.open(os.devnull, os.O_RDONLY), 0)
+    _show_arguments([*_WORKER, request.token, "spare"])
+
+
+def _begin(
+    request: ForkRequest, line: int, settings: Settings, stack: ExitStack
+) -> tuple[Identity, Control | None]:
+    """Prepare until the agent names the deployment; exit if it never does."""
+
+    def is_waiting() -> bool:
+        return not select.select([line], [], [], 0.0)[0]
+
+    control = None
+    logging.disable(logging.WARNING)  # it has no log yet, and the agent reports outages itself
+    if request.python:
+        spare_executor.start(request.python, request.token)
+    if settings.shared and is_waiting():
+        name = f"{request.agent}.worker.{os.getpid()}"
+        control = stack.enter_context(open_control(settings, name=name))
+        spare.connect(control, is_waiting)
+    if not (body := os.read(line, MAX_REQUEST)):
+        stack.close()
+        _exit(0)
+    os.close(line)
+    order = decoding.decode(body, BeginRequest)
+    Path(order.log).parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+    _redirect(os.open(order.log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600), 1, 2)
+    logging.disable(logging.NOTSET)
+    _show_arguments([*_WORKER, request.token, order.assignment])
+    return read_identity(order.assignment), control
+
+
+def _redirect(source: int, *targets: int) -> None:
+    for target in targets:
         os.dup2(source, target)
-    os.close(null)
-    os.close(log)
-    _show_arguments([sys.executable, "-m", "agentd.worker", *request.arguments])
+    os.close(source)
+
+
+def _exit(status: int) -> NoReturn:
+    """End without the cleanup of Python, which would copy all pages that this process shares."""
+    sys.stdout.flush()
+    sys.stderr.flush()
+    os._exit(status)
 
 
 def _show_arguments(words: Sequence[str]) -> None:
     """Replace the arguments that other processes see: agents recognise their workers by them."""
-    fields = Path("/proc/self/stat").read_text().rpartition(")")[2].split()
-    start, end = int(fields[45]), int(fields[46])
+    start, end = _argument_space()
     text = b"\0".join(word.encode() for word in words)
     if len(text) >= end - start:
         raise OSError(f"no room for the arguments of a worker: {len(text)} bytes")
     ctypes.memmove(start, text.ljust(end - start, b"\0"), end - start)
 
 
+@cache
+def _argument_space() -> tuple[int, int]:
+    fields = Path("/proc/self/stat").read_text().rpartition(")")[2].split()
+    return int(fields[45]), int(fields[46])
+
+
 if __name__ == "__main__":
-    gc.disable()  # imports leave no garbage
+    gc.disable()  # until it forks: there is little garbage
     serve()

@@ -10,13 +10,14 @@ import os
 import signal
 from collections import Counter
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import psutil
 import pytest
 
 from flowctl.model.states import DeploymentStatus, ProcessorStatus, WorkerStatus
-from tests.cluster import Cluster, until
+from tests.cluster import Cluster, has_ended, until
 from tests.stage import STEPS, Stage, stage
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
@@ -76,6 +77,36 @@ def test_an_idle_processor_serves_the_next_call_and_its_status_is_true(cluster: 
             assert net.say("call", "a.step", str(number)) == f"{number}\n"
             until_idle(net)
         assert net.executions() == ["0", "1", "2"]
+
+
+def until_spare(cluster: Cluster) -> tuple[psutil.Process, psutil.Process]:
+    """Return the spare worker of the agent and its executor."""
+
+    def find() -> tuple[psutil.Process, psutil.Process] | None:
+        for process in psutil.Process(cluster.daemons["a1"].process.pid).children(recursive=True):
+            with suppress(psutil.Error):
+                if "spare" in process.cmdline() and (children := process.children()):
+                    return process, children[0]
+        return None
+
+    found = until(find, "a spare worker waits", timeout=60)
+    assert found is not None
+    return found
+
+
+def test_a_spare_worker_and_its_executor_serve_the_first_call(cluster: Cluster) -> None:
+    code = "import os\ndef pids(n): return [os.getppid(), os.getpid()]"
+    with stage(cluster, "spare") as net:
+        net.apply({"a": net.coded(code, "pids", idle_after="1s") | {"env": {}}})
+        until_idle(net)
+        worker, executor = until_spare(cluster)
+        worker.kill()
+        until(lambda: has_ended(executor), "its executor ends with it")
+        pids = [process.pid for process in until_spare(cluster)]
+        assert json.loads(net.say("call", "a.pids", "1")) == pids
+        until_idle(net)
+        worker, executor = until_spare(cluster)
+    until(lambda: has_ended(worker) and has_ended(executor), "no deployment needs them")
 
 
 def test_messages_for_an_idle_processor_run_once_and_in_order(cluster: Cluster) -> None:

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import psutil
 import pytest
@@ -15,7 +17,6 @@ from agentd.preloaded_process import PreloadedProcess
 from tests.cluster import has_ended, until
 
 pytestmark = pytest.mark.process
-TOKEN = "0123456789abcdef" * 2
 
 
 @pytest.fixture
@@ -38,11 +39,14 @@ def test_a_forked_worker_is_found_by_its_token_and_its_assignment(
     folder.mkdir()
     assignment = folder / "worker.json"
     os.mkfifo(assignment)
-    pid = until(lambda: preloaded.fork([TOKEN, str(assignment)], log), "the modules are imported")
-    worker = psutil.Process(pid)
-    assert processes.has_token(pid, TOKEN)
-    assert not processes.has_token(pid, TOKEN[:-1])
-    assert (pid, assignment) in processes.scan(folder)
+    spare = until(lambda: preloaded.fork("h1", ""), "the modules are imported")
+    pid, worker = spare.pid, psutil.Process(spare.pid)
+    assert processes.has_token(pid, spare.token)
+    assert not processes.has_token(pid, spare.token[:-1])
+    assert not list(processes.scan(folder))
+    spare.begin(assignment, log)
+    until(lambda: (pid, assignment) in processes.scan(folder), "it shows its assignment")
+    assert processes.has_token(pid, spare.token)
     assert os.getsid(pid) == pid
     assert [word for word in worker.parent().cmdline() if word][-1] == "agentd.worker.preloaded"
     until(lambda: open_for_writing(assignment), "it reads its assignment")
@@ -50,23 +54,31 @@ def test_a_forked_worker_is_found_by_its_token_and_its_assignment(
     assert "invalid assignment file" in log.read_text()
 
 
-def test_a_worker_that_its_agent_does_not_know_never_begins(
-    preloaded: PreloadedProcess, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+def test_a_dismissed_spare_ends_with_its_executor(preloaded: PreloadedProcess) -> None:
+    spare = until(lambda: preloaded.fork("h1", sys.executable), "the modules are imported")
+    worker = psutil.Process(spare.pid)
+    (executor,) = until(worker.children, "it starts an executor")
+    assert not spare.has_ended()
+    spare.dismiss()
+    until(lambda: has_ended(worker) and has_ended(executor), "both end")
+
+
+def test_a_worker_that_its_agent_does_not_know_ends(
+    preloaded: PreloadedProcess, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    log = tmp_path / "worker.log"
-    until(lambda: preloaded.fork([TOKEN, "first"], log), "the modules are imported")
-    until(lambda: "invalid assignment file first" in log.read_text(), "the first worker begins")
+    until(lambda: preloaded.fork("h1", ""), "the modules are imported").dismiss()
+    ask, forked = preloaded._ask, []
 
-    def fail(_number: int, _permission: bytes) -> int:
-        raise BrokenPipeError
+    def fail(*arguments: Any) -> int:
+        forked.append(psutil.Process(ask(*arguments)))
+        raise TimeoutError
 
-    monkeypatch.setattr("agentd.preloaded_process.os.write", fail)
-    assert preloaded.fork([TOKEN, "second"], log) == 0
+    monkeypatch.setattr(preloaded, "_ask", fail)
+    assert preloaded.fork("h1", "") is None
+    until(lambda: has_ended(forked[0]), "it ends")
     monkeypatch.undo()
     preloaded.prepare()
-    until(lambda: preloaded.fork([TOKEN, "third"], log), "another process forks")
-    until(lambda: "invalid assignment file third" in log.read_text(), "the third worker begins")
-    assert "second" not in log.read_text()
+    until(lambda: preloaded.fork("h1", ""), "another process forks").dismiss()
 
 
 def open_for_writing(pipe: Path) -> bool:

@@ -16,7 +16,7 @@ def test_whatever_is_listed_anew_is_news_for_the_workers() -> None:
     did: list[str] = []
     worker_processes: Any = SimpleNamespace(
         notify_workers=lambda: did.append("ring"), read_reports=dict, renew_heartbeat=lambda: True,
-        trim_logs=lambda: None,
+        trim_logs=lambda: None, keep_spare=lambda _python: None,
     )  # fmt: skip
     machine: Any = SimpleNamespace(
         handle=lambda event, _now: did.append(type(event).__name__) or (),
@@ -47,7 +47,7 @@ def test_a_worker_that_ended_before_anybody_watched_it_is_one_that_was_started()
     worker_processes: Any = SimpleNamespace(
         notify_workers=print, read_reports=dict, renew_heartbeat=lambda: True, trim_logs=lambda: None,
         start=lambda build: Started(build.key, 7), pidfd=lambda _key: 7,
-        reap=lambda ended: Exited(ended, 1, "no memory"),
+        reap=lambda ended: Exited(ended, 1, "no memory"), keep_spare=lambda _python: None,
     )  # fmt: skip
     watcher: Any = SimpleNamespace(watch=lambda _pidfd, ended: inbox.put(ProcessEnded(ended)))
     others: Any = SimpleNamespace(

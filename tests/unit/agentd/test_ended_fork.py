@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import socket
 import subprocess
 import sys
-from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +13,7 @@ import pytest
 from agentd import worker_processes
 from agentd.daemon_actions import RecordIdle, StartWorker
 from agentd.inputs import BuiltEnvironment, Key, StartFailed, Version
+from agentd.preloaded_process import SpareWorker
 from agentd.worker_processes import WorkerProcesses
 from flowctl.settings import load
 from tests.playbook import assigned
@@ -27,9 +28,11 @@ class Preloaded:
 
     def prepare(self) -> None: ...
 
-    def fork(self, _arguments: Sequence[str], _log: Path) -> int:
+    def fork(self, _agent: str, python: str) -> SpareWorker:
+        ours, theirs = socket.socketpair()
+        theirs.close()
         with subprocess.Popen([sys.executable, "-S", "-c", ""]) as ended:
-            return ended.pid
+            return SpareWorker(ended.pid, "token", python, ours)
 
 
 def test_the_agent_starts_it_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

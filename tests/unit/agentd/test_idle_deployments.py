@@ -6,17 +6,17 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from agentd.idle_deployments import served
+from agentd.idle_deployments import WAKING, served, spare_interpreter
 from agentd.inputs import IdleRecovered, Key, MessageArrived
 from flowctl.model.placement import Assignment
 from flowctl.model.states import Desired, WorkerStatus
 from tests.flows import plug, socket
-from tests.playbook import Playbook, assigned
+from tests.playbook import SITE, Playbook, assigned
 
 PARSE = "parse.deploy1"
 KEY = Key("shop", PARSE)
 WORKER = "h1.shop.parse.worker.1"
-START = [f"record {PARSE} in use", f"start {WORKER} v1.0", f"report {PARSE} starting"]
+START = [f"record {PARSE} in use", f"start {WORKER} v1.0"]
 
 
 def rarely_called(*, plugs: tuple[Any, ...] = (), **fields: Any) -> Assignment:
@@ -49,6 +49,29 @@ def test_an_idle_deployment_is_watched_and_starts_with_the_first_message() -> No
     assert play.reasons[PARSE] == ""
     assert play.exits(PARSE, 0, was_idle=True)[0] == f"record {PARSE} idle"
     assert play.machine.restarts == 0
+
+
+def test_a_start_for_a_message_is_reported_only_if_it_takes_long() -> None:
+    play = Playbook()
+    idle(play, rarely_called())
+    reports = len(play.seen)
+    assert play.hears(MessageArrived(KEY)) == START
+    assert play.spawns(PARSE) == []
+    assert len(play.seen) == reports
+    assert play.ticks(WAKING) == [f"report {PARSE} starting"]
+    assert play.seen[-1].beat.status is WorkerStatus.STARTING
+
+
+def test_a_spare_worker_is_wanted_while_a_message_would_start_one() -> None:
+    def wanted_for(assignment: Assignment) -> list[str | None]:
+        play = Playbook()
+        idle(play, assignment)
+        before = spare_interpreter(play.machine.deployments.values())
+        play.hears(MessageArrived(KEY))
+        return [before, spare_interpreter(play.machine.deployments.values())]
+
+    assert wanted_for(rarely_called()) == [SITE.python, None]
+    assert wanted_for(rarely_called(env={"A": "b"})) == ["", None]
 
 
 def test_an_idle_deployment_counts_with_its_concurrency_and_has_no_process() -> None:
@@ -138,7 +161,7 @@ def test_a_message_that_arrives_during_the_build_starts_the_worker_after_it() ->
     play.hears(IdleRecovered(KEY, WORKER, served(wanted)))
     play.lists(wanted)
     assert play.hears(MessageArrived(KEY)) == [f"record {PARSE} in use", f"report {PARSE} building"]
-    assert play.builds(PARSE) == [f"start {WORKER} v1.0", f"report {PARSE} starting"]
+    assert play.builds(PARSE) == [f"start {WORKER} v1.0"]
 
 
 def test_a_change_during_the_absence_of_the_agent_starts_the_worker() -> None:

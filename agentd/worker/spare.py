@@ -1,0 +1,41 @@
+"""What a spare worker does before it knows its deployment."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+
+from flowctl.clock import within
+from flowctl.errors import FlowError
+from flowctl.services.control import Control
+
+PATIENCE = 2.0
+"""Seconds that it waits for servers: meanwhile it cannot notice its deployment."""
+
+
+def connect(control: Control, is_waiting: Callable[[], bool]) -> None:
+    """Open the connections to broker and database, as long as there is time.
+
+    What fails or is left out is done by the worker, which also reports errors.
+    """
+    steps: tuple[Callable[[], object], ...] = (
+        lambda: control.broker.prepare_replies(),
+        control.store.revision,
+        lambda: control.broker.check(),
+        lambda: control.broker.consume([], prefetch=0, on_delivery=lambda _batch: None).close(),
+        lambda: rehearse(control),
+    )
+    with suppress(FlowError), within(PATIENCE):
+        for step in steps:
+            if is_waiting():
+                step()
+
+
+def rehearse(control: Control) -> None:
+    """Make the reads of a new worker once: Python and a new session of Postgres are slow at first."""
+    with suppress(FlowError), within(PATIENCE):
+        store = control.store
+        store.fleet.any_assignment()
+        store.held_requests.open_request()
+        store.traffic.dropped(store.traffic.last_cancellation())
+        store.traffic.cancels("")
