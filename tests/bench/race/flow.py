@@ -189,7 +189,7 @@ class FlowSystem:
     def deep(self, count: int, processors: Sequence[str] = ("steps",)) -> float:
         """Return the seconds of so many calls one after the other; the processors take turns."""
         with self.flow() as flow:
-            steps = [flow[processors[n % len(processors)]].more for n in range(count)]
+            steps = [flow[f"{processors[n % len(processors)]}.more"] for n in range(count)]
             return _seconds(flow, lambda: pipeline(*steps)(0), count)
 
     def sent(self, count: int) -> float:
