@@ -120,13 +120,16 @@ def run(told: dict[str, Any]) -> str:
         f"Runs of about {seconds:g} s each; rounds: {rounds}.",
         f"Before each part, other programs used at most {busy:.0f} % of the CPU time{_doubt(busy)}.",
     ]
-    for name, part in parts.items():
-        if "date" in part:
-            lines.append(f"Measured separately: `{name}` on {part['date']}; {part['machine']}.")
-            if _doubt(part[words]):
-                lines.append(
-                    f"Other programs used {part[words]:.0f} % of the CPU time before `{name}`, so its times are not reliable."
-                )
+    separate = {name: part for name, part in parts.items() if "date" in part}
+    runs = {name: f"{part['date']}; {part['machine']}" for name, part in separate.items()}
+    for when in dict.fromkeys(runs.values()):
+        names = ", ".join(f"`{name}`" for name in runs if runs[name] == when)
+        lines.append(f"Measured separately: {names} on {when}.")
+    lines += [
+        f"Other programs used {part[words]:.0f} % of the CPU time before `{name}`, so its times are not reliable."
+        for name, part in separate.items()
+        if _doubt(part[words])
+    ]
     failed = [
         f"- {name} failed in some rounds; the others count."
         if name in told["figures"]
