@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import logging
 import signal
 import sys
 from collections.abc import Iterator
@@ -47,6 +48,16 @@ def pytest_collection_finish() -> None:
     """Exempt all modules and tests from garbage collection, which would look at them again and again."""
     gc.freeze()
     sys.dont_write_bytecode = _WRITES_NO_BYTECODE
+
+
+@pytest.fixture(autouse=True)
+def _restore_logging() -> Iterator[None]:
+    """Undo `flowctl.log.set_up`: its level would hide records from later tests, and its stream is closed."""
+    root = logging.getLogger()
+    level = root.level
+    yield
+    root.setLevel(level)
+    root.handlers[:] = [each for each in root.handlers if type(each) is not logging.StreamHandler]
 
 
 @pytest.fixture(scope="session")

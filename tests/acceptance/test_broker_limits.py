@@ -98,5 +98,7 @@ def test_a_call_that_ends_its_worker_each_time_is_given_up(cluster: Cluster) -> 
         call = control.store.traffic.call(id_)
         assert call.failure is not None
         assert call.failure.type == "poison"
-        assert [each.id for each in control.broker.peek(f"{NETWORK}.{ENTRY}.dead")] == [id_]
+        # The worker publishes the dead letter after it has recorded the failure.
+        dead = until(lambda: control.broker.peek(f"{NETWORK}.{ENTRY}.dead"), "a dead letter")
+        assert [each.id for each in dead] == [id_]
     assert cluster.flowctl("call", ENTRY, "5").strip() == "10"

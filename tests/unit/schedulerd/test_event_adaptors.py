@@ -21,10 +21,9 @@ from flowctl.services import overview
 from flowctl.services.control import Control
 from schedulerd import event_adaptors
 from schedulerd.alerts import AlertMonitor
-from schedulerd.event_adaptors import Adaptors, adaptor_for
+from schedulerd.event_adaptors import Adaptor, Adaptors, adaptor_for
 from schedulerd.flow_cache import FlowCache
 from schedulerd.snapshot import SnapshotReader
-from tests.cluster import until
 from tests.servers.ports import free_port
 from tests.stores import NOON, finished
 
@@ -90,10 +89,12 @@ def happen(control: Control, *names: str) -> None:
     )
 
 
-def settled(made: Adaptors) -> None:
-    """Let every adaptor do what there is to do."""
-    made.run()
-    for adaptor in made._all:
+def settled(made: Adaptors, *only: Adaptor) -> None:
+    """Give every adaptor a turn, and wait for the end of all turns or of those of `only`."""
+    # Whether a turn reports its own failure or only an earlier one depends on the threads.
+    with contextlib.suppress(Misconfigured):
+        made.run()
+    for adaptor in only or made._all:
         assert adaptor._thread is not None
         adaptor._thread.join(60)
 
@@ -178,23 +179,18 @@ def test_one_that_is_broken_harms_nobody(
     monkeypatch.setitem(event_adaptors.BUILT_IN, "fails", fails)
     file = tmp_path / "flow.jsonl"
     made = leading("hangs:", "fails:", f"file://{file}", "nobody:")
-    with contextlib.suppress(Misconfigured):
-        made.run()
-    for adaptor in made._all:
-        assert adaptor._thread is not None
-        adaptor._thread.join(60)
+    _, failing, filing, _ = made._all
+    settled(made)
     happen(control, "one")
-    with pytest.raises(Misconfigured, match='no adaptor "nobody"'):
+    settled(made, failing, filing)
+    assert json.loads(file.read_text())["name"] == "one"
+    with pytest.raises(Misconfigured, match=r'no adaptor is perfect; .*no adaptor "nobody"'):
         made.run()
-    until(lambda: file.exists() and file.read_text(), "the file gets it all the same")
-    until(lambda: made._all[1].trouble, "the failure is known")
-    with pytest.raises(Misconfigured, match="RuntimeError: no adaptor is perfect"):
-        made.run()
+    settled(made, failing, filing)
     assert told == [1], "not again at once"
     clock.pass_(10)
-    with pytest.raises(Misconfigured):
-        made.run()
-    until(lambda: len(told) == 2, "again after a while, from where it was")
+    settled(made, failing, filing)
+    assert told == [1, 1], "again after a while, from where it was"
     hanging.set()
 
 
@@ -214,9 +210,9 @@ def test_one_that_fails_is_told_where_people_look(
     said = f"{made._all[0].place} has accepted no events for 31s: the webhook refused the events"
     assert any(problem.startswith(said) for problem in overview.overview(control).problems)
     hook.refuses = 0
-    with pytest.raises(Misconfigured):  # as it stood before
-        made.run()
-    until(lambda: hook.heard and not made._all[0].trouble, "it gets all of it")
+    settled(made)
+    assert [each["name"] for each in hook.heard if each["kind"] == "plug"] == ["one"]
+    assert not made._all[0].trouble
     alarms.run(clock.now())
     clock.pass_(31)
     assert alarms.run(clock.now()) == 1
