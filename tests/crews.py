@@ -12,7 +12,7 @@ from agentd.worker.active_call import ActiveCall
 from agentd.worker.executor_manager import ExecutorCallbacks, ExecutorManager
 from agentd.worker.executors import Executor
 from agentd.worker.frames import Kind
-from agentd.worker.launch import spawn
+from agentd.worker.launch import PROGRAM, spawn
 from agentd.worker.prefetch import MeanDuration
 from agentd.worker.routing import CallEnd
 from flowctl.clock import SystemClock
@@ -34,6 +34,7 @@ class Stand:
     code = ""
     task = "rows"
     memory = 0
+    program = PROGRAM
 
     def __init__(self, folder: Path, executors: int = 1) -> None:
         self.folder = folder
@@ -54,7 +55,9 @@ class Stand:
     def _make(self, number: int, now: float) -> Executor:
         executor = Executor(
             number,
-            lambda permits: spawn(sys.executable, env={}, cwd=self.folder, permits=permits),
+            lambda permits: spawn(
+                sys.executable, env={}, cwd=self.folder, permits=permits, program=self.program
+            ),
             now,
             self.memory,
         )

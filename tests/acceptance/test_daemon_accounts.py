@@ -11,6 +11,7 @@ import pytest
 from flowctl.cli.exit_codes import DENIED
 from tests.api import Api
 from tests.cluster import Cluster, until
+from tests.idle import PIDS, until_idle, until_spare
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 from tests.stage import Stage, stage
@@ -87,6 +88,14 @@ def test_daemons_with_accounts_run_and_scale_flows(
         f"SELECT DISTINCT usename FROM pg_stat_activity WHERE datname = '{database}'"
     )
     assert {"agentd", "schedulerd"} <= set(users.split())
+
+
+def test_a_spare_worker_uses_the_account_of_its_agent(shop: Stage) -> None:
+    file = shop.write({"a": shop.coded(PIDS, "pids", idle_after="1s") | {"env": {}}})
+    shop.cluster.flowctl("apply", str(file), "-y", "--wait")
+    until_idle(shop)
+    pids = [process.pid for process in until_spare(shop.cluster)]
+    assert json.loads(shop.say("call", "a.pids", "1")) == pids
 
 
 def test_the_http_api_needs_no_administrator(shop: Stage) -> None:

@@ -10,7 +10,6 @@ import os
 import signal
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import suppress
 from pathlib import Path
 
 import psutil
@@ -18,11 +17,11 @@ import pytest
 
 from flowctl.model.states import DeploymentStatus, ProcessorStatus, WorkerStatus
 from tests.cluster import Cluster, has_ended, until
-from tests.stage import STEPS, Stage, stage
+from tests.idle import IDLE, PIDS, until_idle, until_spare
+from tests.stage import STEPS, stage
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
-IDLE = "idle, starts with the first message"
 SLOW_START = STEPS + "\ntime.sleep(float(os.environ['START_SECONDS']))\n"
 
 
@@ -47,17 +46,6 @@ def cluster(
         made.stop()
 
 
-def until_idle(net: Stage, name: str = "a") -> None:
-    """Wait until a processor has no process."""
-
-    def is_idle() -> bool:
-        fleet = net.control.store.fleet
-        (found,), (worker,) = fleet.deployments(net.name, name), fleet.workers(net.name, name)
-        return found.reason == worker.reason == IDLE and not worker.pid
-
-    until(is_idle, f"{name} is idle")
-
-
 def test_an_idle_processor_serves_the_next_call_and_its_status_is_true(cluster: Cluster) -> None:
     with stage(cluster, "rare") as net:
         net.apply({"a": net.coded(STEPS, "step", idle_after="1s", concurrency=2)})
@@ -79,25 +67,9 @@ def test_an_idle_processor_serves_the_next_call_and_its_status_is_true(cluster: 
         assert net.executions() == ["0", "1", "2"]
 
 
-def until_spare(cluster: Cluster) -> tuple[psutil.Process, psutil.Process]:
-    """Return the spare worker of the agent and its executor."""
-
-    def find() -> tuple[psutil.Process, psutil.Process] | None:
-        for process in psutil.Process(cluster.daemons["a1"].process.pid).children(recursive=True):
-            with suppress(psutil.Error):
-                if "spare" in process.cmdline() and (children := process.children()):
-                    return process, children[0]
-        return None
-
-    found = until(find, "a spare worker waits", timeout=60)
-    assert found is not None
-    return found
-
-
 def test_a_spare_worker_and_its_executor_serve_the_first_call(cluster: Cluster) -> None:
-    code = "import os\ndef pids(n): return [os.getppid(), os.getpid()]"
     with stage(cluster, "spare") as net:
-        net.apply({"a": net.coded(code, "pids", idle_after="1s") | {"env": {}}})
+        net.apply({"a": net.coded(PIDS, "pids", idle_after="1s") | {"env": {}}})
         until_idle(net)
         worker, executor = until_spare(cluster)
         worker.kill()

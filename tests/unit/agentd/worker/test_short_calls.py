@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -18,7 +19,7 @@ from agentd.worker.prefetch import MeanDuration
 from agentd.worker.routing import CallEnd
 from flowctl.model.inputs import ARGUMENTS
 from flowctl.model.messages import Failure
-from tests import crews
+from tests import crews, first_release
 from tests.flows import NOW, item, plug, route
 from tests.stores import finished
 
@@ -88,6 +89,18 @@ def test_short_frames_mean_the_same_as_those_for_older_executors(
     assert stand.run(*mixed()) == short
     assert set(kinds) == {Kind.CALL}
     assert short[1][1].items() >= {"call_id": "c2", "attempt": 3, "parent": "c1"}.items()
+
+
+def test_an_executor_of_the_first_release_gets_frames_that_it_knows(
+    stand: Stand, kinds: list[Kind], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    expected = stand.run(*mixed()[:5])
+    released = first_release.extract(tmp_path / "released")
+    monkeypatch.setattr(Stand, "program", released / "agentd/executor.py")
+    with closing((older := Stand(tmp_path)).crew):
+        kinds.clear()
+        assert older.run(*mixed()[:5]) == expected
+        assert set(kinds) == {Kind.CALL}
 
 
 def finish_one_of_two(stand: Stand) -> None:
