@@ -114,8 +114,9 @@ class Screen:
         await self.until(lambda: text not in self.text, f'no "{text}" on the screen')
 
     async def ready(self) -> None:
-        """Wait until the view has shown a reading."""
+        """Wait until the view has shown a reading; the first one can come before the view has a size."""
         await self.until(lambda: self.main_screen.view.reading.at, "a reading")
+        await self._handled()
         await self.pilot.pause()
 
     async def read_again(self) -> None:

@@ -7,6 +7,7 @@ shows them, and `tests/svg.py` says how they are read.
 import os
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from datetime import timedelta
 from pathlib import Path
 
@@ -57,12 +58,15 @@ def masked(row: list[Segment]) -> list[Segment]:
     return [*told, Segment(" " * lost, row[-1].style)]
 
 
-def compare(name: str, shown: Screen) -> None:
-    file, found = FOLDER / f"{name}.svg", picture(shown)
+async def compare(name: str, shown: Screen) -> None:
+    file = FOLDER / f"{name}.svg"
     if os.environ.get("FLOWCTL_PICTURES") == "write":
         FOLDER.mkdir(exist_ok=True)
-        file.write_text(found)
-    assert found == file.read_text(), f"{file} differs; read this file's docstring"
+        file.write_text(picture(shown))
+    expected = file.read_text()
+    with suppress(AssertionError):  # the comparison below shows the difference
+        await shown.until(lambda: picture(shown) == expected, name)
+    assert picture(shown) == expected, f"{file} differs; read this file's docstring"
 
 
 async def compare_all(name: str, shown: Screen) -> None:
@@ -71,7 +75,7 @@ async def compare_all(name: str, shown: Screen) -> None:
         if theme != shown.app.color_theme.name:
             shown.app.set_theme(theme)
             await shown.pilot.pause()
-        compare(f"{name}-{theme}", shown)
+        await compare(f"{name}-{theme}", shown)
 
 
 def raised(home: Home) -> list[Alert]:
