@@ -218,13 +218,9 @@ def _start_units(order: HostConfig, *, changed: bool, scheduled: bool) -> bool:
     programs = systemd_units.PROGRAMS if order.scheduler else ("agentd",)
     ran = [unit.name for unit in systemd_units.status() if unit.active == "active"]
     for program in programs:
-        try:
-            systemd_units.install([program], options=host_install.options(order))
-            if changed and systemd_units.unit_name(program) in ran:
-                systemd_units.restart([program])
-        except Refused as error:
-            words = systemd_units.last_words(program)
-            raise Refused(f"{program} failed to start: {words}") from error
+        systemd_units.install([program], options=host_install.options(order))
+        if changed and systemd_units.unit_name(program) in ran:
+            systemd_units.restart([program])
     if scheduled and not order.scheduler:
         systemd_units.uninstall(["schedulerd"])
     return changed or systemd_units.unit_name("agentd") not in ran

@@ -34,6 +34,8 @@ CONFIG = Path("/etc/flowctl/config.toml")
 USER = "flowctl"
 HIDDEN = (Path("/root"), Path("/home"), Path("/run/user"))
 """What ProtectHome= of the units hides from the daemons."""
+_NOT_STARTED = ("failed", "activating")
+"""States of a unit whose start has failed; it is `activating` while systemd waits to try again."""
 
 
 class Unit(Struct, frozen=True, kw_only=True):
@@ -157,7 +159,7 @@ def install(
 
     Raises:
         Denied: only root may do this.
-        Refused: systemd does not run here, or would not find the programs.
+        Refused: systemd does not run here, or would not find the programs; or a daemon does not start.
     """
     texts: dict[str, str] = {}
     for program in programs:
@@ -187,7 +189,22 @@ def _start(programs: Sequence[str]) -> None:
     _systemctl("daemon-reload")
     if PODMAN in programs:
         _restart_agent()
-    _systemctl("enable", "--quiet", "--now", *map(unit_name, programs))
+    _start_with(["enable", "--quiet", "--now"], programs)
+
+
+def _start_with(words: Sequence[str], programs: Sequence[str]) -> None:
+    """Run a command of systemctl that starts daemons; systemctl does not tell why one failed."""
+    try:
+        _systemctl(*words, *map(unit_name, programs))
+    except Refused as error:
+        for program in programs:
+            unit = unit_name(program)
+            if program != PODMAN and _unit(unit).active in _NOT_STARTED:
+                raise Refused(
+                    f"{program} failed to start: {last_words(program)}",
+                    remedy=f"journalctl -u {unit}",
+                ) from error
+        raise
 
 
 def _restart_agent() -> None:
@@ -266,13 +283,14 @@ def _unit(name: str) -> Unit:
 
 def restart(programs: Sequence[str]) -> None:
     """Restart daemons; the workers of an agent keep running."""
-    _systemctl("restart", *map(unit_name, programs))
+    _start_with(["restart"], programs)
 
 
 def last_words(program: str) -> str:
     """Return the last lines of a daemon in the systemd journal."""
+    identifier = "flowctl" if program == "api" else program
     found = subprocess.run(
-        ["journalctl", "--quiet", "--all", "--output=json", "--lines=2", f"SYSLOG_IDENTIFIER={program}"],
+        ["journalctl", "--quiet", "--all", "--output=json", "--lines=2", f"SYSLOG_IDENTIFIER={identifier}"],
         capture_output=True,
         check=False,
     )  # fmt: skip
