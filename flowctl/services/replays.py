@@ -7,7 +7,7 @@ failure, or the dead letter is gone, it is retried as a new call of the same run
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Sequence, Set
 from itertools import islice
 
 from msgspec import Struct, structs
@@ -23,13 +23,16 @@ from flowctl.model.inputs import ARGUMENTS, Input
 from flowctl.model.messages import Gather, Message, Outgoing
 from flowctl.model.naming import dead_queue
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.services import call_pages, queues, renames
+from flowctl.services import call_pages, queues, renames, waiting
 from flowctl.services.calls import Payload
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 
 _FAR = 10_000
 """The minimum number of failures that are searched for those without a retry."""
+LETTER_TIMEOUT = 15.0
+"""Seconds to wait for a dead letter; if its worker has died, the scheduler publishes it after five."""
+_UNSENT = "try again when a scheduler runs: see flowctl status"
 
 
 class Repeat(Struct, frozen=True, kw_only=True):
@@ -157,6 +160,7 @@ def retry(control: Control, calls: Sequence[Call], edited: Payload | None = None
         Refused: the run of one was cancelled; or the input of one is neither in the dead letters nor
             recorded (those before it are retried); or all are canvases that are not in a recipe
             (retry their steps instead).
+        TimedOut: the dead letter of one has not reached its queue.
     """
     present = renames.present_sockets(control, calls)
     control.may_write(Right.SEND, *{network for network, _ in present.values()})
@@ -169,8 +173,8 @@ def retry(control: Control, calls: Sequence[Call], edited: Payload | None = None
     grouped = _by_socket(control, calls).items()
     for socket, some in [(flows.socket(name, network), some) for (network, name), some in grouped]:
         dead = dead_queue(socket.queue)
-        letters = _letters(control, dead)
         chosen = {call.id: call for call in some}
+        letters = _letters(control, dead, set(chosen))
         held = [chosen[CallId(name)] for name in letters if name in chosen]
         if edited is None:
             queues.return_letters(control, dead, [letters[call.id] for call in held])
@@ -232,7 +236,7 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
         dead = dead_queue(f"{network}.{name}")
         chosen = {call.id for call in some}
         # In the order of the queue: what is at its front is found at once.
-        for name in _letters(control, dead):
+        for name in _letters(control, dead, chosen):
             if name in chosen:
                 control.broker.remove(dead, name)
     return sum(
@@ -268,9 +272,30 @@ def _by_socket(control: Control, calls: Sequence[Call]) -> dict[tuple[str, str],
     return grouped
 
 
-def _letters(control: Control, dead: str) -> dict[str, Message]:
-    """Return the dead letters of a socket, by id, the oldest first."""
-    return {message.id: message for message in queues.everything(control, dead)}
+def _letters(control: Control, dead: str, chosen: Set[str]) -> dict[str, Message]:
+    """Return the dead letters of a socket, by id, the oldest first.
+
+    A failure is recorded before its dead letter is published, so this waits for those of the chosen calls.
+
+    Raises:
+        TimedOut: one of them has not reached the queue.
+    """
+
+    def read() -> dict[str, Message]:
+        return {message.id: message for message in queues.everything(control, dead)}
+
+    def check() -> waiting.ConditionState:
+        unsent = late & control.store.traffic.unsent_owners([dead]).keys()
+        sentence = f"the dead letter of {min(unsent, default='')} has not reached its queue"
+        return waiting.ConditionState(not unsent, sentence, _UNSENT)
+
+    # First the outbox: a message that is not there any more is in the queue.
+    late = chosen & control.store.traffic.unsent_owners([dead]).keys()
+    letters = read()
+    if late := late - letters.keys():
+        waiting.until(check, control.clock, timeout=LETTER_TIMEOUT)
+        return read()
+    return letters
 
 
 def _return_edited(

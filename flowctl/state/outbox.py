@@ -62,6 +62,13 @@ class Outbox(Repository):
         return _message(*rows[0]) if rows else None
 
     @reading
+    def unsent_owners(self, queues: Collection[str]) -> dict[str, str]:
+        """Return the call that sends each unconfirmed message for these queues, by the ID of the message."""
+        fields = (OutboxRow.message_id, OutboxRow.owner)
+        rows = select(self.database, fields, OutboxRow.queue.in_(sorted(queues)))
+        return {row[0]: row[1] for row in rows}
+
+    @reading
     def unsent(
         self, older_than: datetime, limit: int, *, without: Collection[str] = ()
     ) -> list[Outgoing]:

@@ -9,7 +9,7 @@ import pytest
 
 from flowctl.model.call_queries import CallFilter
 from flowctl.services import queues
-from tests.cluster import Cluster
+from tests.cluster import Cluster, until
 from tests.command import Command
 
 pytestmark = pytest.mark.process
@@ -71,7 +71,9 @@ def test_a_failed_call_is_tried_again_with_a_repaired_recipe(tmp_path: Path, rec
         assert "30" in cluster.flowctl("run", str(recipe), "--local", "--from", failed.id)
         with cluster.control() as control:
             assert control.store.traffic.calls(CallFilter()) == ([failed], 1)
-            assert queues.waiting(control, ["shop.price.total.dead"])
+            until(
+                lambda: queues.waiting(control, ["shop.price.total.dead"]), "its dead letter stays"
+            )
     finally:
         cluster.stop()
 

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 from datetime import timedelta
+from functools import partial
 from typing import Any
 
 import pytest
+from msgspec import structs
 
+from flowctl.errors import TimedOut
 from flowctl.model.call_queries import CallFilter
 from flowctl.model.commits import Finished
 from flowctl.model.ids import CallId, RunId
-from flowctl.model.messages import Failure
+from flowctl.model.messages import Failure, Outgoing
 from flowctl.model.states import CallStatus
-from flowctl.services import call_pages, cancellations, queues, replays
+from flowctl.services import call_pages, cancellations, queues, replays, waiting
 from flowctl.services.calls import Payload
 from flowctl.services.control import Control
 from flowctl.services.replays import Choice
@@ -106,3 +109,45 @@ def test_letters_of_forgotten_failures_go_in_the_order_of_their_queue(
     assert replays.remove(control, chosen) == 3
     assert gone == ["a2", "a0", "a1"]
     assert [message.id for message in queues.peek(control, dead)] == ["a3"]
+
+
+DEAD = "shop.store.save.dead"
+
+
+def fail_without_publishing(control: Control) -> Outgoing:
+    """Record a failure as a worker does, which then publishes the dead letter that this returns."""
+    queues.ensure(control, ["shop.store.save", DEAD])
+    letter = outgoing("a1", DEAD, origin="shop.store.save", reason="KeyError")
+    commit = failed("a1", socket="store.save")
+    control.store.traffic.commit([structs.replace(commit, outgoing=(letter,))])
+    return letter
+
+
+@pytest.mark.parametrize(("act", "queued"), [(replays.retry, ["a1"]), (replays.remove, [])])
+def test_a_dead_letter_that_is_on_its_way_is_awaited(
+    control: Control, monkeypatch: pytest.MonkeyPatch, act: Any, queued: list[str]
+) -> None:
+    letter, until = fail_without_publishing(control), waiting.until
+
+    def publish(_sentence: str) -> None:
+        control.broker.publish([letter])
+        control.store.traffic.sent([letter])
+
+    monkeypatch.setattr(waiting, "until", partial(until, on_change=publish))
+    act(control, replays.failures(control, Choice()))
+    assert control.store.traffic.unsent_owners([DEAD]) == {}
+    assert queues.peek(control, DEAD) == []
+    assert [message.id for message in queues.peek(control, "shop.store.save")] == queued
+
+
+def test_a_dead_letter_that_does_not_arrive_is_not_replaced_by_a_new_call(
+    control: Control, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    letter = fail_without_publishing(control)
+    monkeypatch.setattr(replays, "LETTER_TIMEOUT", 0.01)
+    found = replays.failures(control, Choice())
+    with pytest.raises(TimedOut, match="the dead letter of a1 has not reached its queue"):
+        replays.retry(control, found, Payload(body=b"1"))
+    assert queues.peek(control, "shop.store.save") == []
+    control.broker.publish([letter])  # its worker died before it could clear the outbox
+    assert [repeat.id for repeat in replays.retry(control, found)] == ["a1"]
