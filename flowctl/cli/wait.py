@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from functools import partial
 from typing import Annotated
 
 import typer
@@ -18,6 +19,7 @@ from flowctl.model.states import TERMINAL
 from flowctl.presenters import kinds
 from flowctl.services import calls, health, processors, queues, waiting
 from flowctl.services.control import Control
+from flowctl.services.run_progress import RunProgress
 from flowctl.views.kinds import address
 
 app = command_app()
@@ -51,10 +53,9 @@ def wait(
         for kind, name in targets:
             if not name:
                 raise InvalidInput(f"which {kind}?", remedy=f"flowctl wait {kind} NAME")
-
-            def look(kind: str = kind, name: str = name) -> waiting.ConditionState:
-                return probe(control, kind, name)
-
+            look: Callable[[], waiting.ConditionState] = partial(probe, control, kind, name)
+            if kind == "run" and condition in ("ready", "done"):
+                look = partial(_once_recorded, RunProgress(control, name).check, name)
             said = waiting.until(
                 look,
                 control.clock,
@@ -100,7 +101,7 @@ def _ready(control: Control, kind: str, name: str) -> waiting.ConditionState:
         standings = [health.check_desired(item) for item in health.as_they_are(control, name)]
         missing = [standing for standing in standings if not standing.done]
         return missing[0] if missing else waiting.ConditionState(True, f"network {name} is ready")
-    if kind in ("call", "run"):
+    if kind == "call":
         return _done(control, kind, name)
     status = str(kinds.sheet(control, kind, name).document.get("status", "running"))
     return waiting.ConditionState(status == "running", f"{kind} {name} is {status}")
@@ -123,16 +124,21 @@ def _depth(control: Control, name: str, most: int) -> waiting.ConditionState:
 
 
 def _done(control: Control, kind: str, name: str) -> waiting.ConditionState:
-    if kind not in ("call", "run"):
+    if kind != "call":
         raise InvalidInput(
             f"condition done does not apply to a {kind}", remedy="give a call or a run"
         )
+
+    def look() -> waiting.ConditionState:
+        status = calls.find(control, name).status
+        is_done = status in TERMINAL
+        return waiting.ConditionState(is_done, f"call {name} is {'done' if is_done else status}")
+
+    return _once_recorded(look, name)
+
+
+def _once_recorded(look: Callable[[], waiting.ConditionState], name: str) -> waiting.ConditionState:
     try:
-        found = calls.run(control, name) if kind == "run" else [calls.find(control, name)]
+        return look()
     except NotFound as error:
         return waiting.ConditionState(False, calls.UNHEARD if is_id(name) else error.message)
-    still = [call for call in found if call.status not in TERMINAL]
-    sentence = (
-        f"{len(still)} of {len(found)} calls not finished" if still else f"{kind} {name} is done"
-    )
-    return waiting.ConditionState(not still, sentence)

@@ -30,6 +30,8 @@ _SEARCHES = (1.0, 2.5)
 Within a second a worker starts a call that it received, or returns its message. After another second the call
 is recorded as running.
 """
+RECORDED_WITHIN = sum(_SEARCHES)
+"""Seconds after which a call that has left its queue has a record."""
 EXPIRED = "records are deleted after a while: `flowctl gc --dry-run` reports when"
 UNSEARCHED = "it may still be queued: this account may not search queues"
 

@@ -123,7 +123,6 @@ def test_many_at_once_from_lines(live: Command) -> None:
 def test_a_trace_is_the_tree_of_the_run(live: Command) -> None:
     call_id = live.ok("send", "words.split", '"one two three"').out.strip()
     live.ok("result", call_id, "--wait", "--timeout", "120s")
-    live.ok("wait", "queue", "words.split-words.size", "--for", "empty", "--timeout", "120s")
     live.ok("wait", "run", call_id, "--for", "done", "--timeout", "120s")
     lines = live.ok("trace", call_id[:14]).out.splitlines()
     assert lines[0] == f"run {call_id}"

@@ -13,6 +13,7 @@ from itertools import pairwise
 
 import pytest
 
+from flowctl.model.states import CallStatus
 from flowctl.state.database import writing
 from flowctl.state.flows import Flows
 from flowctl.state.rows import exactly, update
@@ -274,3 +275,18 @@ def test_outputs_that_an_alarm_of_the_broker_held_back_run_once(
         net.settled("b.step", 1)
         settle(net, "b.step")
         assert runs(net) == Counter({"1": 2})
+
+
+def test_a_run_is_not_done_while_one_of_its_calls_is_queued(cluster: Cluster) -> None:
+    with stage(cluster, "unstarted") as net:
+        one, twice = net.coded(STEPS, "step"), {"type": "pipeline", "steps": ["a.step"] * 2}
+        net.apply({"a": one, "twice": twice, "b": one}, ["twice.start -> b.step"])
+        wait = ["-n", net.name, "wait", "run", "--for", "done", "--timeout"]
+        net.say("stop", "b", "--wait")
+        (run,) = net.send("twice.start", [1])
+        net.settled("twice.complete", 1)
+        early = cluster.invoke(*wait, "5s", run)
+        assert (early.returncode, "1 call not started" in early.stderr) == (124, True)
+        net.say("start", "b")
+        cluster.flowctl(*wait, "120s", run)
+        assert [call.status for call in net.calls("b.step")] == [CallStatus.FINISHED]

@@ -1,0 +1,90 @@
+"""Finds out whether a run has ended.
+
+A queued call has no record, but the record of its parent counts it as an output. So a run goes on while
+it has more outputs than calls that resulted from them, unless it was cancelled, or the missing messages
+were purged, have expired, or go to a processor that does not record them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from flowctl.formatting import plural
+from flowctl.model.calls import Call
+from flowctl.model.canvas import COMPLETE
+from flowctl.model.flow import Plug, Track
+from flowctl.model.naming import socket_queue, target_place
+from flowctl.model.states import TERMINAL
+from flowctl.services import calls, queued, queues, renames
+from flowctl.services.control import Control
+from flowctl.services.waiting import ConditionState
+
+
+class RunProgress:
+    """Follows one run, given as for `calls.run`."""
+
+    def __init__(self, control: Control, name: str) -> None:
+        self._control, self._name = control, name
+        self._recorded = 0
+        self._active_at = 0.0
+        """When a call was last seen to run, to be queued, or to get its record."""
+
+    def check(self) -> ConditionState:
+        """Return whether all calls of the run have ended, and no further one will be recorded.
+
+        Raises:
+            NotFound: no call of the run is recorded.
+        """
+        control, now = self._control, self._control.clock.monotonic()
+        found = calls.run(control, self._name)
+        if unfinished := sum(call.status not in TERMINAL for call in found):
+            self._active_at = now
+            return ConditionState(False, f"{unfinished} of {len(found)} calls not finished")
+        missing = _missing_calls(found)
+        is_open = missing > 0 and not control.store.traffic.are_dropped([found[0].run_id])
+        if is_open and (names := _next_queues(control, found)):
+            if len(found) != self._recorded or _may_be_queued(control, found, names):
+                self._recorded, self._active_at = len(found), control.clock.monotonic()
+            if now - self._active_at < queued.RECORDED_WITHIN:
+                return ConditionState(False, f"{plural(missing, 'call')} not started")
+        return ConditionState(True, f"run {self._name} is done")
+
+
+def _missing_calls(found: Sequence[Call]) -> int:
+    """Return the number of outputs without a record; a retry is not the output of a call."""
+    resulted = sum(bool(call.parent and not call.replays) for call in found)
+    return sum(call.outputs for call in found) - resulted
+
+
+def _may_be_queued(control: Control, found: Sequence[Call], names: set[str]) -> bool:
+    """Return whether outputs of these calls are in the outbox, or the queues contain any message."""
+    owners = set(control.store.traffic.unsent_owners(names).values())
+    return any(call.id in owners for call in found) or bool(queues.waiting(control, names))
+
+
+def _next_queues(control: Control, found: Sequence[Call]) -> set[str]:
+    """Return the queues in which outputs of these calls can wait to be recorded."""
+    flows = control.store.flows
+    senders = set(renames.present_sockets(control, [c for c in found if c.outputs]).values())
+    specs = {(each.network, each.name): each.spec for each in flows.processors()}
+
+    def is_recorded(network: str, socket: str) -> bool:
+        spec = specs.get((network, socket.partition(".")[0]))
+        return spec is not None and spec.track is Track.ALL
+
+    plugs = [plug for plug in flows.plugs() if _source_place(plug) in senders]
+    recorded = [plug for plug in plugs if is_recorded(*target_place(plug.network, plug.spec))]
+    if len(recorded) < len(plugs):
+        # Outputs will stay missing, so messages of other runs in a queue must not count for ever.
+        used = {call.plug for call in found}
+        recorded = [plug for plug in recorded if plug.name not in used]
+    processors = {(network, socket.partition(".")[0]) for network, socket in senders}
+    canvases = [place for place in processors & specs.keys() if specs[place].canvas]
+    return {plug.queue for plug in recorded} | {
+        socket_queue(*place, COMPLETE) for place in canvases
+    }
+
+
+def _source_place(plug: Plug) -> tuple[str, str]:
+    other, _, socket = plug.spec.source.rpartition("/")
+    return other or plug.network, socket
