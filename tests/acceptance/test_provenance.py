@@ -71,6 +71,7 @@ def test_calls_run_again_as_they_were_or_with_another_input(cluster: Cluster) ->
         (again,) = net.say("replay", sent).split()
         (other,) = net.say("replay", sent[:12], "--input", "[1", "--text").split()
         assert net.values([again]) == [4]
+        assert net.ended([other])[other].status is CallStatus.FAILED
         assert net.call(again).run_id == again, "a replay is a run of its own"
         assert f"replays {sent[:12]}" in net.say("trace", again)
         net.say("wait", "run", sent, "--for", "done", "--timeout", "120s")
@@ -117,7 +118,7 @@ def test_calls_run_again_as_they_were_or_with_another_input(cluster: Cluster) ->
 
         # The value of a failure's path waits in a join, and is seen there.
         until(lambda: items(net, "ls", "tasks"), "the functions are on record")
-        (join,) = items(net, "ls", "joins")
+        (join,) = until(lambda: items(net, "ls", "joins"), "the value waits")
         assert (join["socket"], list(join["waiting"]), join["missing"]) == (
             "a.pair", ["right"], ["left"],
         )  # fmt: skip
