@@ -230,7 +230,11 @@ def _refuse_cancelled(control: Control, calls: Sequence[Call]) -> None:
 
 
 def remove(control: Control, calls: Sequence[Call]) -> int:
-    """Delete failed calls with their dead letters; return their number."""
+    """Delete failed calls with their dead letters; return their number.
+
+    Raises:
+        TimedOut: the dead letter of one has not reached its queue.
+    """
     control.may_write(Right.OPERATE, *{call.network for call in calls})
     for (network, name), some in _by_socket(control, calls).items():
         dead = dead_queue(f"{network}.{name}")

@@ -9,6 +9,8 @@ from collections.abc import Iterator
 import pytest
 
 from flowctl.cli.exit_codes import DENIED
+from flowctl.services.run_progress import RunProgress
+from flowctl.settings import load
 from tests.api import Api
 from tests.cluster import Cluster, until
 from tests.idle import PIDS, until_idle, until_spare
@@ -96,6 +98,35 @@ def test_a_spare_worker_uses_the_account_of_its_agent(shop: Stage) -> None:
     until_idle(shop)
     pids = [process.pid for process in until_spare(shop.cluster)]
     assert json.loads(shop.say("call", "a.pids", "1")) == pids
+
+
+def test_limited_accounts_wait_for_runs_and_retry_failures(shop: Stage) -> None:
+    processors = {"price": shop.coded(CODE, "total"), "till": shop.coded(CODE, "receipt")}
+    file = shop.write(processors, ["price.total -> till.receipt"])
+    shop.cluster.flowctl("apply", str(file), "-y", "--wait")
+    people = {role: copy.copy(shop.cluster) for role in ("viewer", "operator")}
+    try:
+        for role, cluster in people.items():
+            given = shop.cluster.json("user", "add", f"shop-{role}", "--role", role)
+            urls = next(iter(given["contexts"].values()))
+            cluster.env = cluster.env | {
+                "FLOWCTL_STATE": urls["state"],
+                "FLOWCTL_BROKER": urls["broker"],
+            }
+            cluster.settings = load(cluster.env)
+            assert f"shop-{role}" in cluster.settings.state
+        shop.say("stop", "till", "--wait")
+        run, failed = shop.send("price.total", [2, None])
+        shop.ended([run, failed])
+        with people["viewer"].control() as control:
+            progress = RunProgress(control, run)
+            for _ in range(2):  # the second check reads the outbox and the queue
+                assert progress.check().sentence == "1 call not started"
+        retried = people["operator"].flowctl("-n", "shop", "errors", "retry", failed)
+        assert retried.split() == [failed]
+    finally:
+        shop.cluster.invoke("user", "delete", "shop-viewer", "shop-operator", "-y")
+        shop.say("start", "till", "--wait")
 
 
 def test_the_http_api_needs_no_administrator(shop: Stage) -> None:
