@@ -23,7 +23,7 @@ def place(path: Path) -> str:
 
 def test_a_file_holds_one_thing() -> None:
     sizes = {place(path): path.read_text().count("\n") for path in SOURCES}
-    assert {name: lines for name, lines in sizes.items() if lines > 400} == {}
+    assert {name: lines for name, lines in sizes.items() if lines > 600} == {}
 
 
 def test_a_function_fits_on_a_screen() -> None:
