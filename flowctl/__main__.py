@@ -4,9 +4,25 @@ from __future__ import annotations
 
 import gc
 
+_STARTUP_OBJECTS = 200_000
+"""Objects after which the first garbage collection runs; the imports of a command create fewer."""
+
+
+def _defer_first_collection() -> None:
+    """Collect no garbage during the imports, which leave none; that saves a tenth of a short command."""
+    thresholds = gc.get_threshold()
+
+    def restore(_phase: str, _info: dict[str, int]) -> None:
+        gc.set_threshold(*thresholds)
+        gc.callbacks.remove(restore)
+
+    gc.callbacks.append(restore)
+    gc.set_threshold(_STARTUP_OBJECTS)
+
 
 def main() -> None:
     """Run the command line."""
+    _defer_first_collection()
     from flowctl.cli.app import run
 
     try:

@@ -13,21 +13,22 @@ import os
 import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import quote, unquote
 
+from msgspec import Struct
+
 from flowctl.errors import Misconfigured
+from flowctl.regex import lazy_compile
 
 Candidates = Callable[[], Sequence[str]]
 """Returns the passwords to try for a new connection, in order; none means that of the URL."""
-_URL = re.compile(
+_URL = lazy_compile(
     r"(?P<scheme>[\w+]+)://(?:(?P<user>[^:/?]*)(?::(?P<password>[^/?]*))?@)?(?P<place>[^/?@]*)"
 )
 
 
-@dataclass(frozen=True, slots=True)
-class _Entry:
+class _Entry(Struct, frozen=True):
     """The passwords of one user at one server."""
 
     passwords: tuple[str, ...] = ()

@@ -10,12 +10,13 @@ without it, the XDG folders are used.
 from __future__ import annotations
 
 import os
-import re
 import socket
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
+
+from msgspec import Struct
 
 from flowctl import passwords, toml_source
 from flowctl.addresses import broker_address, state_address
@@ -30,6 +31,7 @@ from flowctl.contexts import (
 from flowctl.credentials import SERVERS, check_required, find_credentials, read_secret
 from flowctl.errors import InvalidInput, Misconfigured
 from flowctl.paths import Paths, find_paths
+from flowctl.regex import lazy_compile
 
 LINE = "command line"
 DEFAULTS = {
@@ -49,11 +51,11 @@ DEFAULTS = {
 }
 """All settings with their defaults; empty `state` and `broker` mean SQLite files in `paths.data`."""
 
-_IN_QUERY = re.compile(r"(?i)([?&]\w*(?:password|secret|token|key)=)[^&#]*")
-_PASSWORD = re.compile(r"(://[^:/?#@]*:)[^/?#]*@")
-_UNQUOTED = re.compile(r"(://[^:/?#@]*:)(?!\d+[/?#]).*@")  # unescaped special characters
-_NO_PORT = re.compile(r"(://[^/?#@\[]*:)(?!\d*(?:[/?#]|$))[^/?#]*")  # no host
-_HOSTS = re.compile(r"\w+://[\w.-]+(?::\d+)?(?:,[\w.-]+(?::\d+)?)+(?:[/?][^@]*)?")  # no user
+_IN_QUERY = lazy_compile(r"(?i)([?&]\w*(?:password|secret|token|key)=)[^&#]*")
+_PASSWORD = lazy_compile(r"(://[^:/?#@]*:)[^/?#]*@")
+_UNQUOTED = lazy_compile(r"(://[^:/?#@]*:)(?!\d+[/?#]).*@")  # unescaped special characters
+_NO_PORT = lazy_compile(r"(://[^/?#@\[]*:)(?!\d*(?:[/?#]|$))[^/?#]*")  # no host
+_HOSTS = lazy_compile(r"\w+://[\w.-]+(?::\d+)?(?:,[\w.-]+(?::\d+)?)+(?:[/?][^@]*)?")  # no user
 Layer = tuple[Mapping[str, str], str]
 """Values by name, and their origin."""
 
@@ -205,8 +207,7 @@ def redact(url: str) -> str:
     return shown if shown != url else _NO_PORT.sub(r"\1***", url)
 
 
-@dataclass(frozen=True)
-class _Sources:
+class _Sources(Struct, frozen=True):
     """All sources of settings, and the selected context."""
 
     environ: Mapping[str, str]

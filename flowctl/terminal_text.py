@@ -6,7 +6,7 @@ returns or by moving the cursor up, appear once.
 
 from __future__ import annotations
 
-import re
+from flowctl.regex import lazy_compile
 
 LONGEST = 16 * 1024
 """Maximum length of a line; the rest becomes another line."""
@@ -14,14 +14,14 @@ MOST_ROWS = 200
 """Number of lines that a program can overwrite."""
 
 _STRING = r"[^\x07\x1b\x9c\n]*(?:\x07|\x1b\\|\x9c)"
-_ESCAPE = re.compile(rf"\x1b(?:\[[0-?]*[ -/]*[@-~]|[\]PX^_]{_STRING}|[ -/]*[0-~]?)")
+_ESCAPE = lazy_compile(rf"\x1b(?:\[[0-?]*[ -/]*[@-~]|[\]PX^_]{_STRING}|[ -/]*[0-~]?)")
 """Control sequences: colours and cursor movements, strings such as titles and links, and short ones."""
 _C1 = "\x90\x98\x9b\x9d\x9e\x9f"
-_EIGHT_BITS = re.compile(rf"[{_C1}](?:(?<=\x9b)[0-?]*[ -/]*[@-~]|(?<!\x9b){_STRING})?")
+_EIGHT_BITS = lazy_compile(rf"[{_C1}](?:(?<=\x9b)[0-?]*[ -/]*[@-~]|(?<!\x9b){_STRING})?")
 """The same, where the first two characters are one."""
-_UNFINISHED = re.compile(r"\x1b(?:\[[0-?]*[ -/]*|\][^\x07\x1b\x9c\n]{0,2000}\x1b?|[ -/]*)\Z")
-_MOVE = re.compile(r"[\r\n]|\x1b\[(\d*)([AGK])")
-_ESCAPED_MOVE = re.compile(r"\x1b\[\d*[AGK]")
+_UNFINISHED = lazy_compile(r"\x1b(?:\[[0-?]*[ -/]*|\][^\x07\x1b\x9c\n]{0,2000}\x1b?|[ -/]*)\Z")
+_MOVE = lazy_compile(r"[\r\n]|\x1b\[(\d*)([AGK])")
+_ESCAPED_MOVE = lazy_compile(r"\x1b\[\d*[AGK]")
 
 
 def without_sequences(text: str) -> str:

@@ -2,31 +2,30 @@
 
 from __future__ import annotations
 
-import re
-import tomllib
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from msgspec import Struct
+
 from flowctl import texts
 from flowctl.errors import Misconfigured, NotText
+from flowctl.regex import lazy_compile
 
-_PLACE = re.compile(r" \(at line (\d+), column (\d+)\)")
-_HEADER = re.compile(r"\s*(\[\[?)([^\]]+)\]")
-_PAIR = re.compile(
+_PLACE = lazy_compile(r" \(at line (\d+), column (\d+)\)")
+_HEADER = lazy_compile(r"\s*(\[\[?)([^\]]+)\]")
+_PAIR = lazy_compile(
     r"""\s*((?:[\w-]+|"[^"]*"|'[^']*')(?:\s*\.\s*(?:[\w-]+|"[^"]*"|'[^']*'))*)\s*="""
 )
-_WORD = re.compile(r"""[\w-]+|"[^"]*"|'[^']*'""")
+_WORD = lazy_compile(r"""[\w-]+|"[^"]*"|'[^']*'""")
 
 
-@dataclass(frozen=True)
-class Written:
+class Written(Struct, frozen=True):
     """The content of a file, with the positions of its keys."""
 
     file: str
     """Its name, for error messages."""
-    document: Mapping[str, Any] = field(default_factory=dict)
+    document: Mapping[str, Any] = {}
     text: str = ""
 
     def wrong(
@@ -62,6 +61,8 @@ def parse(text: str, file: str) -> Written:
     Raises:
         Misconfigured: the text is not TOML.
     """
+    import tomllib  # most commands find no file to parse
+
     text = text.replace("\r\n", "\n").replace("\r", "\n")
     try:
         return Written(file, tomllib.loads(text), text)

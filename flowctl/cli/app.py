@@ -1,6 +1,7 @@
-"""The root of the command line: commands, global options and the handler of all errors."""
+"""The root of the command line: commands, global options and the handler of all errors.
 
-from __future__ import annotations
+Annotations are not postponed here: typer would evaluate their text four times at each start.
+"""
 
 import os
 import sys

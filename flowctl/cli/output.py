@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import io
 import json
-import re
 import sys
+import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from importlib import import_module
 from itertools import chain
 from pathlib import Path
+from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
@@ -18,6 +20,7 @@ from flowctl.cli.output_filters import queried, shaped
 from flowctl.cli.streams import is_utf8, tell
 from flowctl.errors import InvalidInput
 from flowctl.formatting import harmless, printable
+from flowctl.regex import lazy_compile
 from flowctl.views.columns import known
 from flowctl.views.escapes import escaped
 from flowctl.views.table import VERSION, Document, Sheet, Table, builtin, listing, single
@@ -27,7 +30,7 @@ if TYPE_CHECKING:
     from typer import Context
 
 _COLORS = {Tone.GOOD: "32", Tone.WARN: "33", Tone.BAD: "31", Tone.DIM: "90"}
-_OTHER = re.compile(r"[^\x00-\x7f]")
+_OTHER = lazy_compile(r"[^\x00-\x7f]")
 """Non-ASCII characters; in JSON and YAML output they occur only in quoted text."""
 
 
@@ -303,13 +306,11 @@ def grid(table: Table, flags: Flags) -> str:
     """Return a table as text; without rows, the text is empty, so that pipes get no header."""
     if not table.rows:
         return ""
-    from tabulate import tabulate
-
     wide = flags.output is OutputFormat.WIDE
     keep = [index for index, column in enumerate(table.columns) if wide or not column.wide]
     rows = [[_cell(row[index], table.columns[index].width) for index in keep] for row in table.rows]
     titles = [table.columns[index].title for index in keep]
-    text = tabulate(
+    text: str = _import_tabulate().tabulate(
         [titles, *rows] if flags.headers else rows,  # as headers they would widen their columns
         tablefmt="plain",
         disable_numparse=True,
@@ -324,12 +325,29 @@ def grid(table: Table, flags: Flags) -> str:
     )
 
 
+def _import_tabulate() -> ModuleType:
+    """Import tabulate without importlib.metadata, which would take a seventh of the time of a listing.
+
+    tabulate uses it only to look up its own version.
+    """
+    name = "importlib.metadata"
+    if name in sys.modules or threading.active_count() > 1:
+        return import_module("tabulate")
+    substitute = ModuleType(name)
+    vars(substitute).update(version=lambda _name: "unknown", PackageNotFoundError=LookupError)
+    sys.modules[name] = substitute
+    try:
+        return import_module("tabulate")
+    finally:
+        del sys.modules[name]
+
+
 def _cell(text: str, width: int) -> str:
     text = printable(text)
     return f"{text[: width - 1]}…" if 0 < width < len(text) else text
 
 
-_STATUS = re.compile(rf"(?<![\w./-])({'|'.join(STATUS_TONES)})(?![\w./-])")
+_STATUS = lazy_compile(rf"(?<![\w./-])({'|'.join(STATUS_TONES)})(?![\w./-])")
 
 
 def tinted(line: str) -> str:

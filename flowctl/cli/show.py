@@ -1,8 +1,5 @@
 """`ls`, `show` and `get`: list objects of a kind, or show objects in detail."""
 
-from __future__ import annotations
-
-import dataclasses
 from collections.abc import Callable
 from functools import partial
 from typing import Annotated
@@ -33,7 +30,6 @@ from flowctl.model.naming import nearest
 from flowctl.model.states import CallStatus
 from flowctl.presenters import kinds
 from flowctl.presenters.selection import Selection
-from flowctl.services import networks
 from flowctl.services.control import Control
 from flowctl.views import flow_tables as flow_views
 from flowctl.views.columns import ordered, picked
@@ -200,7 +196,7 @@ def _list_whole(session: Session, control: Control, kind: str, which: Selection)
             picked(table, look.columns) if looks.checked(listing, table).columns else table
             for table in tables
         )
-    flags = dataclasses.replace(flags, sort=sort)
+    flags = replace(flags, sort=sort)
     show_whole(tables, flags, lambda: _refuse_unknown(control, kind, which))
 
 
@@ -248,6 +244,8 @@ def _show_one(session: Session, control: Control, kind: str, name: str) -> None:
 
 
 def _tree(session: Session, control: Control, name: str) -> None:
+    from flowctl.services import networks  # listings do not need it
+
     whole = networks.topology(control, name)
     if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
         emit(flow_views.tree(whole, networks.hosts(control, name)))

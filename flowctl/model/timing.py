@@ -6,8 +6,6 @@ within each process are known.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from msgspec import Struct
 
 Step = tuple[str, float]
@@ -32,8 +30,7 @@ class WorkerTimes(Struct, frozen=True, array_like=True):
     committed: float
 
 
-@dataclass(slots=True)
-class CallTimes:
+class CallTimes(Struct):
     """The times of a call in its client, and those that the worker reported."""
 
     boot_id: str

@@ -6,7 +6,7 @@ from contextlib import suppress
 
 from flowctl.errors import InvalidInput
 from flowctl.presenters.selection import Selection
-from flowctl.services import calls, fleet, processors, sockets
+from flowctl.services import fleet, processors, sockets
 from flowctl.services.control import Control
 from flowctl.services.object_names import refuse_unknown
 
@@ -25,6 +25,8 @@ def check(control: Control, kind: str, which: Selection) -> None:
     if which.agent:
         fleet.agent(control, which.agent)
     if which.calls.run_id:
+        from flowctl.services import calls  # slow to import
+
         calls.run(control, which.calls.run_id)
     with suppress(InvalidInput):  # several networks have one of this name
         if which.processor:

@@ -1,4 +1,7 @@
-"""Listings and details of what a network contains, except its messages."""
+"""Listings and details of what a network contains, except its messages.
+
+A page imports what only it needs, since a listing spends most of its time on imports.
+"""
 
 from __future__ import annotations
 
@@ -6,27 +9,26 @@ from flowctl.model.embedding import with_totals
 from flowctl.model.naming import dead_queue
 from flowctl.presenters.selection import Page, Selection
 from flowctl.services import (
-    joins,
     locks,
-    networks,
     plugs,
     processors,
-    schedules,
     sockets,
 )
 from flowctl.services.control import Control
 from flowctl.views import flow_tables as flow_views
-from flowctl.views import joins as join_views
-from flowctl.views import schedules as schedule_views
 from flowctl.views.table import Sheet, Table
 
 
 def _networks(control: Control, _which: Selection) -> Table:
+    from flowctl.services import networks
+
     found = locks.with_locks(control, networks.listed(control))
     return flow_views.networks(found, control.clock.now())
 
 
 def _network(control: Control, name: str) -> Sheet:
+    from flowctl.services import networks
+
     return flow_views.network_sheet(networks.topology(control, name), control.clock.now())
 
 
@@ -36,7 +38,6 @@ def _processors(control: Control, which: Selection) -> Table:
 
 
 def _processor(control: Control, name: str) -> Sheet:
-    # Listings, which are far more frequent, need none of these.
     from flowctl.services import events, fleet, library
     from flowctl.views import call_tables as traffic_views
     from flowctl.views import fleet as fleet_views
@@ -65,6 +66,9 @@ def _sockets(control: Control, which: Selection) -> Table:
 
 
 def _socket(control: Control, name: str) -> Sheet:
+    from flowctl.services import joins
+    from flowctl.views import joins as join_views
+
     found = sockets.find(control, name)
     all_plugs = control.store.flows.plugs(found.network)
     now = control.clock.now()
@@ -84,11 +88,17 @@ def _levels(control: Control, network: str, *wanted: str) -> Table:
 
 
 def _joins(control: Control, which: Selection) -> Table:
+    from flowctl.services import joins
+    from flowctl.views import joins as join_views
+
     found = joins.listed(control, which.network, which.processor)
     return join_views.joins(found, control.clock.now())
 
 
 def _join(control: Control, name: str) -> Sheet:
+    from flowctl.services import joins
+    from flowctl.views import joins as join_views
+
     row, values = joins.find(control, name)
     return join_views.join_sheet(row, values, control.clock.now())
 
@@ -103,6 +113,9 @@ def _task(control: Control, name: str) -> Sheet:
 
 
 def _schedules(control: Control, which: Selection) -> Table:
+    from flowctl.services import schedules
+    from flowctl.views import schedules as schedule_views
+
     return schedule_views.schedules(schedules.listed(control, which.network), control.clock.now())
 
 

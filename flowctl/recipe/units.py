@@ -7,20 +7,22 @@ from __future__ import annotations
 
 import re
 
+from flowctl.regex import lazy_compile
+
 LONGEST = 10 * 365 * 86400.0
 """Maximum duration in a recipe: ten years."""
 
 _UNITS = {"d": 86400.0, "h": 3600.0, "m": 60.0, "s": 1.0, "ms": 0.001}
-_DURATION = re.compile(
+_DURATION = lazy_compile(
     r"(?:(?P<d>\d{1,12}(?:\.\d{1,9})?)d)?\s?(?:(?P<h>\d{1,9}(?:\.\d{1,9})?)h)?\s?"
     r"(?:(?P<m>\d{1,9}(?:\.\d{1,9})?)m)?\s?(?:(?P<s>\d{1,9}(?:\.\d{1,9})?)s)?\s?"
     r"(?:(?P<ms>\d{1,9}(?:\.\d{1,9})?)ms)?"
 )
-_NUMBER = re.compile(r"\d{1,12}(?:\.\d{1,30})?(?:[eE][-+]?\d{1,3})?")
+_NUMBER = lazy_compile(r"\d{1,12}(?:\.\d{1,30})?(?:[eE][-+]?\d{1,3})?")
 _SIZES = {"": 1, "K": 2**10, "M": 2**20, "G": 2**30, "T": 2**40}
-_SIZE = re.compile(r"(\d{1,18}(?:\.\d{1,6})?)\s?([KMGT]?)(?:i?B)?", re.IGNORECASE)
+_SIZE = lazy_compile(r"(\d{1,18}(?:\.\d{1,6})?)\s?([KMGT]?)(?:i?B)?", re.IGNORECASE)
 _PERIODS = {"s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
-_RATE = re.compile(r"(\d{1,12}(?:\.\d{1,17})?)\s?/\s?([smhd])")
+_RATE = lazy_compile(r"(\d{1,12}(?:\.\d{1,17})?)\s?/\s?([smhd])")
 
 
 def parse_duration(text: str) -> float:

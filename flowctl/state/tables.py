@@ -49,6 +49,7 @@ class Table(Model):
 
     class Meta:
         table_function = _name_of
+        primary_key = False  # or peewee would copy an implicit one for each table
 
 
 class CounterRow(Table):
@@ -99,9 +100,6 @@ class RecordTable(Table):
     receipt = TextField()
     created_at = TimeColumn()
     updated_at = TimeColumn()
-
-    class Meta:
-        primary_key = False
 
 
 class NetworkRow(RecordTable):

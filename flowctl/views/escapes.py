@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import re
+from flowctl.regex import lazy_compile
 
-_RAW = re.compile(r"[\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069]")
+_RAW = lazy_compile(r"[\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069]")
 """Characters that can control a terminal and that JSON allows unescaped."""
 
 

@@ -11,24 +11,25 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 from fnmatch import translate
 from typing import Any
+
+from msgspec import Struct
 
 from flowctl.formatting import number_of
 from flowctl.model.naming import nearest
 from flowctl.model.synonyms import current, spellings
+from flowctl.regex import lazy_compile
 from flowctl.views.columns import value_at
 
 Test = Callable[[str, Mapping[str, Any]], bool]
 """Returns whether a row matches, given its text and its document."""
 
-_WORD = re.compile(r'"([^"]*)"|(\S+)')
-_COMPARISON = re.compile(r"([\w.-]+)(!=|>=|<=|=|>|<)(.*)", re.DOTALL)
+_WORD = lazy_compile(r'"([^"]*)"|(\S+)')
+_COMPARISON = lazy_compile(r"([\w.-]+)(!=|>=|<=|=|>|<)(.*)", re.DOTALL)
 
 
-@dataclass(frozen=True)
-class Filter:
+class Filter(Struct, frozen=True):
     """A parsed filter."""
 
     text: str = ""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
@@ -13,7 +13,9 @@ from flowctl.formatting import NOTHING, age, clock_time, duration, plain, size
 from flowctl.model.flow import Plug, PlugKind, Processor, Socket, Source, SourceKind, Task, Topology
 from flowctl.model.locks import Lock
 from flowctl.model.schedule_text import join_text, schedule_text
-from flowctl.model.summaries import QueueRow
+
+if TYPE_CHECKING:
+    from flowctl.model.summaries import QueueRow
 from flowctl.views.table import (
     Document,
     Field,

@@ -13,9 +13,9 @@ Columns are named by their key in `-o json`, or by a path into it.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
 from typing import Any
 
+from msgspec import Struct
 from msgspec.structs import replace
 
 from flowctl.errors import Misconfigured
@@ -31,12 +31,11 @@ _KEYS = ("columns", "sort")
 _PARTS = {"key": str, "title": str, "width": int}
 
 
-@dataclass(frozen=True)
-class Layouts:
+class Layouts(Struct, frozen=True):
     """The layouts in the file, by listing."""
 
     source: Written
-    looks: Mapping[str, Look] = field(default_factory=dict)
+    looks: Mapping[str, Look] = {}
     """By the word of a view, or `ls.` and the plural of a kind."""
 
     def of(self, listing: str) -> Look:

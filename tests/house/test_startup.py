@@ -20,6 +20,20 @@ HEAVY = (
     "psycopg2",
 )
 STATE = ("peewee", "tabulate", "yaml", "sqlite3")
+UNUSED = (
+    "importlib.metadata",
+    "tomllib",
+    "zoneinfo",
+    "flowctl.broker.base",
+    "flowctl.model.summaries",
+)
+"""Modules that each add several percent to the time of a listing."""
+RECIPE = """
+version: 1
+network: shop
+processors:
+  price: {source: {code: "def f(x): return x"}, sockets: {f: f}}
+"""
 
 
 def imported(home: Path, *words: str) -> set[str]:
@@ -46,6 +60,15 @@ def test_listing_imports_nothing_heavy(tmp_path: Path) -> None:
     found = imported(tmp_path, "ls", "processors")
     assert [name for name in HEAVY if name in found] == []
     assert "peewee" in found
+
+
+def test_listing_with_rows_imports_only_what_it_shows(tmp_path: Path) -> None:
+    recipe = tmp_path / "recipe.yaml"
+    recipe.write_text(RECIPE)
+    imported(tmp_path, "apply", str(recipe), "-y")
+    found = imported(tmp_path, "ls", "processors")
+    assert "tabulate" in found
+    assert [name for name in (*HEAVY, *UNUSED) if name in found] == []
 
 
 @pytest.mark.parametrize("words", [("--help",), ("--version",), ("ls", "--help")], ids=" ".join)

@@ -1,9 +1,9 @@
 """Listings and documents answer to `concurrency`, `slots` and `desired`, and to their older names."""
 
 import json
-from dataclasses import replace
 
 import pytest
+from msgspec.structs import replace
 
 from flowctl.cli.flags import Flags
 from flowctl.cli.output_filters import shaped
