@@ -74,8 +74,9 @@ _UNRECORDED = f"{BEGINNING} AND {_ATTEMPT}"
 OUTCOME = f"{_open_calls_take(_WITH_INPUT)} AND {_ATTEMPT}"
 """An outcome replaces the record of an open call; a late retry does not replace a later attempt."""
 
+FRESH_ATTEMPTS = 3
 FRESH_RETRY_DELAY = 1.0
-"""Seconds without single-statement commits after one that failed."""
+"""Seconds without single-statement commits after `FRESH_ATTEMPTS` in a row have failed."""
 MAX_ONE_STATEMENT = 1000
 """Maximum messages of a single-statement commit."""
 
@@ -88,6 +89,7 @@ class CommitRepository(Repository):
         self._clock = SystemClock()
         self._fresh_from = 0.0
         """When a single-statement commit may be tried again."""
+        self._fresh_failures = 0
 
     def commit(self, batch: Sequence[Finished], *, sent: Sequence[Outgoing] = ()) -> set[CallId]:
         """Record outcomes with their results, events and messages; return the calls that won.
@@ -130,11 +132,10 @@ class CommitRepository(Repository):
         )
         with representable():
             is_new = self.database.driver.record_fresh(self.database.cursor(), groups, canvas)
-        if is_new:
-            return set(items)
-        # The next commit would probably fail for the same reason.
-        self._fresh_from = self._clock.monotonic() + FRESH_RETRY_DELAY
-        return set()
+        self._fresh_failures = 0 if is_new else self._fresh_failures + 1
+        if self._fresh_failures >= FRESH_ATTEMPTS:  # the next would probably fail, too
+            self._fresh_from = self._clock.monotonic() + FRESH_RETRY_DELAY
+        return set(items) if is_new else set()
 
     @idempotent_writing
     def _commit_any(self, batch: Sequence[Finished], sent: Sequence[Outgoing]) -> set[CallId]:

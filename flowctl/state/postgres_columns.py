@@ -12,6 +12,7 @@ from typing import Any
 import msgspec
 
 from flowctl.state.drivers import Rows
+from flowctl.state.postgres_commit import has_dependents
 
 MANY_CALLS = 48
 MANY_BYTES = 64 * 1024
@@ -20,9 +21,8 @@ MANY_BYTES = 64 * 1024
 _TABLES = ("call", "result", "event", "outbox")
 _LIMIT = "SET LOCAL lock_timeout = '5s';"
 _IS_FRESH = f"""{_LIMIT}
-SELECT NOT (EXISTS (SELECT 1 FROM claim) OR EXISTS (SELECT 1 FROM cancel)
-    OR EXISTS (SELECT 1 FROM firing) OR EXISTS (SELECT 1 FROM call WHERE id = ANY (
-        ARRAY(SELECT json_array_elements_text(%s)))))
+SELECT NOT ({has_dependents("ids")} OR EXISTS (SELECT FROM call WHERE id = ANY (ids)))
+FROM (SELECT ARRAY(SELECT json_array_elements_text(%s)) AS ids OFFSET 0) AS batch
 """
 """A failed INSERT would show it, too, but the server would log the statement with all values."""
 _SETTINGS = f"""{_LIMIT}

@@ -6,13 +6,22 @@ plans; the procedure needs one round trip, and its plans are made once per conne
 
 from __future__ import annotations
 
-PROCEDURE = """
+
+def has_dependents(ids: str) -> str:
+    """Return the SQL condition that one of the calls in the array `ids` has rows to be released."""
+    return " OR ".join(
+        f"EXISTS (SELECT FROM {table} WHERE call_id = ANY ({ids}))"
+        for table in ("claim", "cancel", "firing")
+    )
+
+
+PROCEDURE = f"""
 CREATE OR REPLACE FUNCTION record_fresh(calls json, results json, told json, posted json, sent json)
 RETURNS boolean LANGUAGE plpgsql SET lock_timeout = '5s' AS $$
+DECLARE
+    ids text[] := ARRAY(SELECT json_array_elements(calls) ->> 'id');
 BEGIN
-    IF EXISTS (SELECT 1 FROM claim) OR EXISTS (SELECT 1 FROM cancel)
-        OR EXISTS (SELECT 1 FROM firing)
-    THEN
+    IF {has_dependents("ids")} THEN
         RETURN FALSE;
     END IF;
     INSERT INTO call (id, run_id, parent, network, processor, socket, plug, argument, status,
@@ -45,7 +54,7 @@ $$
 """
 """Returns false if a record exists or is locked; then nothing was written.
 
-When adding a column to these tables, change it here and install it again in a new migration.
+Each upgrade of the schema installs it again, so it must keep working for workers of the previous release.
 """
 
 CALL = "SELECT record_fresh(%s, %s, %s, %s, %s)"

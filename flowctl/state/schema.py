@@ -157,6 +157,8 @@ class Schema(Repository):
         applied = [
             self._apply(number, name) for number, name in migrations() if present < number <= last
         ]
+        if applied and (procedure := self.database.driver.words["fresh"]):
+            self.database.execute(procedure)
         if last == wanted():
             from flowctl.state import account_sql, transaction_ids
 

@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
 from typing import Any
 
+import psycopg2
 import pytest
 
 from flowctl.model.commits import Finished
 from flowctl.state.drivers import Mode
+from flowctl.state.postgres_columns import MANY_CALLS
 from flowctl.state.store import Store, open_store
 from tests.canvases import done, launched, pipeline, step
 from tests.servers.postgres import PostgresServer
@@ -18,15 +22,24 @@ pytestmark = pytest.mark.postgres
 
 
 @pytest.fixture
-def store(postgres_server: PostgresServer) -> Iterator[Store]:
-    opened = open_store(postgres_server.database())
+def url(postgres_server: PostgresServer) -> str:
+    return postgres_server.database()
+
+
+@pytest.fixture
+def store(url: str) -> Iterator[Store]:
+    opened = open_store(url)
     opened.migrate()
     yield opened
     opened.close()
 
 
 @pytest.fixture
-def transactions(store: Store, monkeypatch: pytest.MonkeyPatch) -> list[Mode]:
+def transactions(store: Store) -> list[Mode]:
+    return recorded_transactions(store)
+
+
+def recorded_transactions(store: Store) -> list[Mode]:
     """Return a list of the transactions that are made of several statements, as they begin."""
     begun: list[Mode] = []
     driver = store._database.driver
@@ -36,7 +49,7 @@ def transactions(store: Store, monkeypatch: pytest.MonkeyPatch) -> list[Mode]:
         begun.append(mode)
         return begin(cursor, mode)
 
-    monkeypatch.setattr(driver, "begin", noted)
+    driver.begin = noted
     return begun
 
 
@@ -67,6 +80,36 @@ def test_what_is_on_record_takes_the_way_of_many_statements(
     assert state_of(store) == (2, ["c1", "c2"], ["o2"])
 
 
+def execute(url: str, statement: str) -> None:
+    with closing(psycopg2.connect(url)) as connection, connection, connection.cursor() as cursor:
+        cursor.execute(statement)
+
+
+DEPENDENTS = {
+    "claim": "INSERT INTO claim VALUES ('old', 'q', '{}', 'w1', 0)",
+    "cancel": "INSERT INTO cancel VALUES ('old', 0)",
+    "firing": "INSERT INTO firing VALUES ('old', 0, 'p.f', '', 'x', '{}', 'application/json')",
+}
+"""What a long call, a cancellation and a failed join leave in the database."""
+
+
+@pytest.mark.parametrize("count", [1, MANY_CALLS])
+@pytest.mark.parametrize("table", DEPENDENTS)
+def test_rows_of_a_call_slow_down_only_its_own_commit(
+    url: str, store: Store, transactions: list[Mode], table: str, count: int
+) -> None:
+    def batch(prefix: str) -> list[Finished]:
+        return [finished(f"{prefix}{number}") for number in range(count)]
+
+    execute(url, DEPENDENTS[table])
+    assert len(store.traffic.commit(batch("a"))) == count
+    assert transactions == []
+    assert "old" in store.traffic.commit([*batch("b"), finished("old")])
+    assert len(store.traffic.commit(batch("c"))) == count
+    assert transactions == [Mode.HOT]
+    assert store.dump()[table] == []
+
+
 def test_a_step_within_a_pipeline_takes_one_statement(
     store: Store, transactions: list[Mode]
 ) -> None:
@@ -79,3 +122,13 @@ def test_a_step_within_a_pipeline_takes_one_statement(
     store.traffic.cancel_canvas("root")
     assert store.traffic.conclude([done(third)], sent=[third]) == {third.message.id: ()}
     assert state_of(store)[2] == []
+
+
+def test_an_upgrade_replaces_the_procedure(url: str) -> None:
+    execute(url, (Path(__file__).parents[1] / "released" / "postgres.sql").read_text())
+    with closing(open_store(url)) as store:
+        store.migrate()
+        execute(url, DEPENDENTS["claim"])
+        begun = recorded_transactions(store)
+        assert store.traffic.commit([finished("new")]) == {"new"}
+    assert begun == []
