@@ -9,12 +9,14 @@ from __future__ import annotations
 import contextlib
 import os
 import signal
+import subprocess
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 import psutil
 from msgspec import Struct
 
+from agentd import linux
 from agentd.worker.launch import ROUNDS, is_marked
 from flowctl.clock import boot_id as boot_id
 
@@ -84,7 +86,7 @@ def has_lost_tmp(token: str) -> bool:
 
 def _kill_if(pid: int, token: str) -> None:
     with contextlib.suppress(OSError):
-        pidfd = os.pidfd_open(pid)
+        pidfd = linux.pidfd_open(pid)
         try:
             # Checked again after opening: from here on the pidfd cannot refer to another process.
             if is_marked(pid, token):
@@ -114,22 +116,22 @@ def spawn(command: Sequence[str], environment: Mapping[str, str], log: Path) -> 
         OSError: it cannot be started, or the log cannot be opened.
     """
     log.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-    flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND
-    pid = os.posix_spawn(
-        command[0],
-        list(command),
-        dict(environment),
-        file_actions=[
-            (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0),
-            (os.POSIX_SPAWN_OPEN, 1, str(log), flags, 0o600),
-            (os.POSIX_SPAWN_DUP2, 1, 2),
-        ],
-        setsid=True,
-        setsigmask=[],
-        setsigdef=[signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGPIPE],
-    )
-    prefer_for_killing(pid)
-    return pid
+    output = os.open(log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
+    try:
+        # Not `os.posix_spawn`: in portable builds of Python it cannot start a session.
+        process = subprocess.Popen(
+            command,
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
+            start_new_session=True,
+        )
+    finally:
+        os.close(output)
+    process.returncode = 0  # else `subprocess` would reap it, and `reap` would get no exit code
+    prefer_for_killing(process.pid)
+    return process.pid
 
 
 def prefer_for_killing(pid: int) -> None:
@@ -141,7 +143,7 @@ def prefer_for_killing(pid: int) -> None:
 def open_pidfd(identity: Identity) -> int | None:
     """Return a pidfd of exactly this process; None if it has ended."""
     try:
-        pidfd = os.pidfd_open(identity.pid)
+        pidfd = linux.pidfd_open(identity.pid)
     except OSError:
         return None
     # Checked after opening: if the pid was reused, the start time differs.
@@ -154,7 +156,7 @@ def open_pidfd(identity: Identity) -> int | None:
 def send(pidfd: int, number: signal.Signals) -> None:
     """Send a signal to a process; no error if it has ended."""
     with contextlib.suppress(ProcessLookupError):
-        signal.pidfd_send_signal(pidfd, number)
+        linux.pidfd_send_signal(pidfd, number)
 
 
 def reap(pidfd: int) -> int | None:
@@ -164,7 +166,7 @@ def reap(pidfd: int) -> int | None:
     not start it.
     """
     try:
-        result = os.waitid(os.P_PIDFD, pidfd, os.WEXITED | os.WNOHANG)
+        result = os.waitid(linux.P_PIDFD, pidfd, os.WEXITED | os.WNOHANG)
     except ChildProcessError:
         return None
     finally:

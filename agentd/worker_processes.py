@@ -20,7 +20,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from agentd import gpu_assignments, processes, worker_timeouts
+from agentd import gpu_assignments, linux, processes, worker_timeouts
 from agentd.containers import engine
 from agentd.containers.leftovers import remove_in_background
 from agentd.daemon_actions import RecordIdle, StartWorker
@@ -175,7 +175,7 @@ class WorkerProcesses:
         )
         try:
             pid = self._spawn(command, entry, spare)
-            pidfd = os.pidfd_open(pid)
+            pidfd = linux.pidfd_open(pid)
         except OSError as error:
             if spare:
                 spare.dismiss()

@@ -28,6 +28,7 @@ from importlib import import_module
 from pathlib import Path
 from typing import NoReturn
 
+from agentd import linux
 from flowctl.__main__ import main
 
 ROOT = Path(__file__).parent.parent
@@ -40,7 +41,7 @@ link = socket(AF_UNIX, SOCK_SEQPACKET)
 link.connect("\0" + sys.argv[1])
 words = [os.fsencode(word) for word in (os.getcwd(), str(len(sys.argv) - 2), *sys.argv[2:])]
 lines = [name + b"=" + value for name, value in os.environb.items()]
-with open(os.memfd_create("request"), "wb+") as request:
+with open(os.open("/dev/shm", os.O_TMPFILE | os.O_RDWR), "wb+") as request:
     request.write(b"\0".join(words + lines))
     request.flush()
     numbers = b"".join(number.to_bytes(4, sys.byteorder) for number in (0, 1, 2, request.fileno()))
@@ -67,7 +68,7 @@ def run(
     """Run a command as `subprocess.run` does, and capture what it writes."""
     with contextlib.ExitStack() as stack:
         streams = [
-            stack.enter_context(open(os.memfd_create(name), "w+"))  # noqa: PTH123
+            stack.enter_context(open(linux.memfd_create(name), "w+"))  # noqa: PTH123
             for name in ("stdin", "stdout", "stderr", "request")
         ]
         folder = os.fspath(cwd or Path.cwd())
@@ -173,7 +174,7 @@ class Server:
 
     def _watch(self, pid: int, link: socket.socket) -> None:
         """Report the end of a command to its client; a client that is killed ends its command."""
-        ended = os.pidfd_open(pid)
+        ended = linux.pidfd_open(pid)
 
         def report() -> None:
             status = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
@@ -187,7 +188,7 @@ class Server:
 
         def end() -> None:
             self._selector.unregister(link)
-            signal.pidfd_send_signal(ended, signal.SIGKILL)
+            linux.pidfd_send_signal(ended, signal.SIGKILL)
 
         self._selector.register(ended, selectors.EVENT_READ, report)
         self._selector.register(link, selectors.EVENT_READ, end)

@@ -19,6 +19,7 @@ from contextlib import suppress
 
 import msgspec
 
+from agentd import linux
 from agentd.containers.engine import MOUNT
 from agentd.containers.waiting import StartFailed, WaitingContainer, ready
 from agentd.worker.frames import Kind, pack
@@ -89,7 +90,7 @@ class ContainedExecutor:
             self._is_ended = True
             if self._first_process >= 0:
                 with suppress(OSError):  # not allowed, or it has ended
-                    signal.pidfd_send_signal(self._first_process, signal.SIGKILL)
+                    linux.pidfd_send_signal(self._first_process, signal.SIGKILL)
             self._container.end()
 
     def reap(self) -> int:
@@ -157,7 +158,7 @@ class ContainedExecutor:
             raise StartFailed("it ended before it had started the executor")
         with self._lock:
             self._control = connection
-            self._first_process = os.pidfd_open(first) if first else -1
+            self._first_process = linux.pidfd_open(first) if first else -1
             self.pid = next(iter(children(first)), 0)
         if self._is_ended:
             self.end()

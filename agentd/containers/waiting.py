@@ -21,6 +21,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import IO
 
+from agentd import linux
 from agentd.build_errors import reason_in
 from agentd.containers.engine import MOUNT, engine_environment
 
@@ -93,8 +94,8 @@ class WaitingContainer:
         try:
             with (
                 self._listener,
-                os.fdopen(os.memfd_create("output"), "w+b") as output,
-                os.fdopen(os.memfd_create("errors"), "w+b") as errors,
+                os.fdopen(linux.memfd_create("output"), "w+b") as output,
+                os.fdopen(linux.memfd_create("errors"), "w+b") as errors,
             ):
                 client = subprocess.Popen(
                     self._command,
@@ -124,7 +125,7 @@ class WaitingContainer:
             StartFailed: it does not connect.
             OSError: the executor was ended meanwhile.
         """
-        listener, ended = self._listener.fileno(), os.pidfd_open(client.pid)
+        listener, ended = self._listener.fileno(), linux.pidfd_open(client.pid)
         try:
             is_connected = listener in ready(None, listener, ended)
         finally:

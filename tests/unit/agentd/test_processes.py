@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from agentd import processes
+from agentd import linux, processes
 from agentd.processes import Identity
 from tests.inbox import PATIENCE, until
 
@@ -36,7 +36,7 @@ def _sleep(tmp_path: Path, *words: str) -> int:
 def sleeper(tmp_path: Path) -> Iterator[int]:
     pid = _sleep(tmp_path, "t1")
     yield pid
-    pidfd = os.pidfd_open(pid)
+    pidfd = linux.pidfd_open(pid)
     processes.send(pidfd, signal.SIGKILL)
     assert _end(pidfd) == -signal.SIGKILL
 
@@ -68,7 +68,7 @@ def test_nobody_has_a_pid_that_was_never_given() -> None:
 
 def test_a_zombie_is_nobody_until_it_is_reaped(tmp_path: Path) -> None:
     pid = _spawn(tmp_path, "/bin/true")
-    pidfd = os.pidfd_open(pid)
+    pidfd = linux.pidfd_open(pid)
     assert select.select([pidfd], [], [], PATIENCE)[0]
     assert processes.identify(pid) is None
     processes.send(pidfd, signal.SIGKILL)
@@ -80,18 +80,18 @@ def test_a_zombie_is_nobody_until_it_is_reaped(tmp_path: Path) -> None:
 @pytest.mark.parametrize(("code", "expected"), [("raise SystemExit(3)", 3), ("os.abort()", -6)])
 def test_how_it_ended(tmp_path: Path, code: str, expected: int) -> None:
     pid = _spawn(tmp_path, sys.executable, "-S", "-c", f"import os; {code}")
-    assert _end(os.pidfd_open(pid)) == expected
+    assert _end(linux.pidfd_open(pid)) == expected
 
 
 def test_of_a_process_of_others_only_the_end_is_known(sleeper: int) -> None:
-    pidfd = os.pidfd_open(os.getppid())
+    pidfd = linux.pidfd_open(os.getppid())
     assert processes.reap(pidfd) is None
 
 
 def test_output_goes_to_the_log_which_nobody_else_reads(tmp_path: Path) -> None:
     for text in ("one", "two"):
         pid = _spawn(tmp_path, "/bin/sh", "-c", f"echo {text}; echo err >&2")
-        assert _end(os.pidfd_open(pid)) == 0
+        assert _end(linux.pidfd_open(pid)) == 0
     log = tmp_path / "logs" / "w.log"
     assert log.read_text() == "one\nerr\ntwo\nerr\n"
     assert log.stat().st_mode & 0o077 == 0
@@ -105,7 +105,7 @@ def test_what_cannot_be_started_is_told(tmp_path: Path) -> None:
 def test_descriptors_do_not_leak(tmp_path: Path) -> None:
     before = processes.count_descriptors()
     for _ in range(20):
-        assert _end(os.pidfd_open(_spawn(tmp_path, "/bin/true"))) == 0
+        assert _end(linux.pidfd_open(_spawn(tmp_path, "/bin/true"))) == 0
     # Something of an earlier test may be closed meanwhile.
     assert processes.count_descriptors() <= before
 
@@ -114,8 +114,28 @@ def test_a_scan_finds_only_those_whose_last_argument_lies_in_the_folder(tmp_path
     folder = tmp_path / "agent"
     path = folder / "w.json"
     pid = _sleep(tmp_path, str(path))
-    pidfd = os.pidfd_open(pid)
+    pidfd = linux.pidfd_open(pid)
     assert list(processes.scan(folder)) == [(pid, path)]
     assert list(processes.scan(tmp_path)) == []
     processes.send(pidfd, signal.SIGKILL)
     assert _end(pidfd) == -9
+
+
+def test_a_portable_build_of_python_starts_and_ends_processes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("os.pidfd_open", "os.P_PIDFD", "os.posix_spawn", "signal.pidfd_send_signal"):
+        monkeypatch.delattr(name, raising=False)
+    identity = processes.identify(_sleep(tmp_path))
+    assert identity is not None
+    pidfd = processes.open_pidfd(identity)
+    assert pidfd is not None
+    processes.send(pidfd, signal.SIGTERM)
+    assert _end(pidfd) == -signal.SIGTERM
+
+
+def test_the_exit_code_outlasts_the_start_of_other_programs(tmp_path: Path) -> None:
+    pidfd = linux.pidfd_open(_spawn(tmp_path, "/bin/false"))
+    assert select.select([pidfd], [], [], PATIENCE)[0]
+    assert _end(linux.pidfd_open(_spawn(tmp_path, "/bin/true"))) == 0
+    assert processes.reap(pidfd) == 1
