@@ -196,8 +196,8 @@ def delete(
     with session.control() as control:
 
         def one(name: str) -> None:
-            accounts.delete(control, name, management_address(management))
-            say(session.flags, f"account {name} deleted")
+            kept = accounts.delete(control, name, management_address(management))
+            say(session.flags, f"account {name} deleted" + (f"; {kept}" if kept else ""))
 
         session.confirm(f"Delete {', '.join(names)}?", yes=yes)
         for_each(names, one)

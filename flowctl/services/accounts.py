@@ -1,15 +1,16 @@
 """Accounts: users of Postgres and RabbitMQ, always changed together.
 
-Each change begins at RabbitMQ and is complete when the database has committed it. If the database refuses,
+Each change is a transaction of the database, whose last step changes RabbitMQ. If that or the commit fails,
 RabbitMQ gets its previous state back. After a crash in between, the same command completes the change.
+Roles and users belong to their whole server: those of other installations are never changed.
 """
 
 from __future__ import annotations
 
 import re
 import secrets
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from flowctl.addresses import with_login
@@ -22,7 +23,7 @@ from flowctl.services import change_log
 from flowctl.services.control import Control, current_user
 
 if TYPE_CHECKING:
-    from flowctl.broker.rabbit.management import RabbitAccounts
+    from flowctl.broker.rabbit.management import RabbitAccounts, SavedUser
 
 
 def new(
@@ -61,22 +62,19 @@ def add(control: Control, account: Account, management: str = "") -> Context:
     users = _users(control, management)
     if not re.fullmatch(NAME, account.name):
         raise InvalidInput(f'invalid name "{account.name}"', remedy="use letters, digits, - and _")
-    if control.store.accounts.find(account.name):
-        raise Conflict(
-            f"account {account.name} already exists",
-            remedy=f"flowctl user update {account.name}, or flowctl user passwd {account.name}",
-        )
     _check(control, account)
-    users.save(account.name)  # refuses to replace a user that flowctl did not create
     password = secrets.token_urlsafe(24)
-    try:
-        users.put(account, password)
+
+    def insert() -> None:
+        if control.store.accounts.find(account.name):
+            raise Conflict(
+                f"account {account.name} already exists",
+                remedy=f"flowctl user update {account.name}, or flowctl user passwd {account.name}",
+            )
         control.store.accounts.add(account, password)
-    except BaseException:
-        with suppress(Unavailable):
-            users.delete(account.name)
-        raise
-    _note(control, "add", account.name, f"{account.role} account {account.name} added")
+        _note(control, "add", account.name, f"{account.role} account {account.name} added")
+
+    _change(control, users, account, password, insert)
     return context_of(control, account, password)
 
 
@@ -92,11 +90,14 @@ def update(control: Control, account: Account, management: str = "") -> bool:
     users = _users(control, management)
     before = find(control, account.name)
     _check(control, account)
-    with _kept_on_failure(users, account.name):
-        users.put(account)
+
+    def write() -> None:
+        check_managed(control, account.name)
         control.store.accounts.update(account)
+        _note(control, "update", account.name, f"account {account.name} changed")
+
+    _change(control, users, account, "", write)
     users.disconnect(account.name)
-    _note(control, "update", account.name, f"account {account.name} changed")
     return is_unlimited(account) or not is_unlimited(before)
 
 
@@ -108,16 +109,21 @@ def renew_password(control: Control, name: str, management: str = "") -> Context
     """
     users = _users(control, management)
     account, password = find(control, name), secrets.token_urlsafe(24)
-    with _kept_on_failure(users, name):
-        users.put(account, password)
+
+    def write() -> None:
+        check_managed(control, name)
         control.store.accounts.set_password(name, password)
+        _note(control, "passwd", name, f"new password for account {name}")
+
+    _change(control, users, account, password, write)
     users.disconnect(name)
-    _note(control, "passwd", name, f"new password for account {name}")
     return context_of(control, account, password)
 
 
-def delete(control: Control, name: str, management: str = "") -> None:
+def delete(control: Control, name: str, management: str = "") -> str:
     """Delete an account; its connections are closed at once.
+
+    Returns a sentence about what is kept because another installation uses it; empty if nothing is.
 
     Raises:
         NotFound: the account does not exist.
@@ -126,10 +132,31 @@ def delete(control: Control, name: str, management: str = "") -> None:
     find(control, name)
     if (own := control.store.accounts.current()) and own.name == name:
         raise Refused("you cannot delete your own account", remedy="ask another administrator")
-    users.save(name)  # refuses to delete a user that flowctl did not create
-    users.delete(name)
-    control.store.accounts.delete(name)
-    _note(control, "delete", name, f"account {name} deleted")
+
+    def work() -> str:
+        manager = control.store.accounts.manager(name)
+        control.store.accounts.delete(name)
+        _note(control, "delete", name, f"account {name} deleted")
+        if manager:
+            return f"its role and its RabbitMQ user are kept for the installation in {manager}"
+        other = users.remove(name)
+        return other and f"its RabbitMQ user is kept for the installation in virtual host {other}"
+
+    return control.store.accounts.locked(work)
+
+
+def check_managed(control: Control, name: str) -> None:
+    """Check that no other installation manages the role of an account.
+
+    Raises:
+        Conflict: one does, as when this is a copy of it on the same server.
+    """
+    if manager := control.store.accounts.manager(name):
+        raise Conflict(
+            f"the role of account {name} belongs to the installation in {manager}",
+            remedy="add an account with another name; if that installation is no longer in use, "
+            "run `flowctl db drop` there",
+        )
 
 
 def find(control: Control, name: str) -> Account:
@@ -183,7 +210,7 @@ def _users(control: Control, management: str) -> RabbitAccounts:
     if not control.settings.shared:
         raise Refused(
             "accounts need Postgres and RabbitMQ: the only account of a SQLite file is its owner",
-            remedy="move the cluster: flowctl db dump, then flowctl db load with the URLs of both servers",
+            remedy="move the cluster: flowctl backup, then flowctl restore with the URLs of both servers",
         )
     from flowctl.broker.rabbit.management import RabbitAccounts
 
@@ -202,15 +229,27 @@ def _check(control: Control, account: Account) -> None:
         )
 
 
-@contextmanager
-def _kept_on_failure(users: RabbitAccounts, name: str) -> Iterator[None]:
-    """Restore the user at RabbitMQ if the block fails."""
-    saved = users.save(name)
+def _change(
+    control: Control,
+    users: RabbitAccounts,
+    account: Account,
+    password: str,
+    write: Callable[[], None],
+) -> None:
+    """Change an account in the database by `write`, then its user at RabbitMQ."""
+    saved: list[SavedUser | None] = []
+
+    def work() -> None:
+        write()
+        saved.append(users.save(account.name))
+        users.put(account, password)
+
     try:
-        yield
+        control.store.accounts.locked(work)
     except BaseException:
-        with suppress(Unavailable):
-            users.restore(name, saved)
+        if saved:
+            with suppress(Unavailable):
+                users.restore(account.name, saved[0])
         raise
 
 

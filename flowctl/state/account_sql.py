@@ -18,12 +18,18 @@ from flowctl.errors import Refused
 from flowctl.model.access import DAEMONS, RIGHTS
 from flowctl.model.call_events import BY_USER
 from flowctl.model.flow import ProcessorSpec, Source, SourceKind
-from flowctl.state import account_history, account_hosts, account_queues, account_triggers
+from flowctl.state import (
+    account_history,
+    account_hosts,
+    account_queues,
+    account_roles,
+    account_triggers,
+)
 from flowctl.state.account_rules import RULES
 from flowctl.state.database import Database
 
-MARK = "flowctl account"
-"""The comment on login roles that belong to accounts; others are never changed."""
+LOCK = "LOCK TABLE account IN SHARE ROW EXCLUSIVE MODE;"
+"""Postgres does not wait for a concurrent GRANT on the same object, but fails."""
 
 _FUNCTIONS = """
 CREATE OR REPLACE FUNCTION flowctl_rights_of(account) RETURNS text[]
@@ -64,14 +70,8 @@ DECLARE
     readable text;
     numbers text;
 BEGIN
-    IF NOT EXISTS (SELECT 1 FROM pg_roles WHERE rolname = who.name) THEN
-        EXECUTE format('CREATE ROLE %I LOGIN', who.name);
-        EXECUTE format('COMMENT ON ROLE %I IS %L', who.name, '@mark');
-    ELSIF shobj_description(to_regrole(quote_ident(who.name)), 'pg_authid') IS DISTINCT FROM '@mark' THEN
-        RAISE duplicate_object USING MESSAGE = format('role "%s" already exists', who.name);
-    END IF;
-    EXECUTE format('ALTER ROLE %I IN DATABASE %I SET search_path = %I',
-        who.name, current_database(), current_schema());
+    PERFORM flowctl_set_up_role(who.name);
+    PERFORM flowctl_revoke(who.name);
     EXECUTE format('GRANT USAGE ON SCHEMA %I TO %I', current_schema(), who.name);
     EXECUTE format('GRANT EXECUTE ON FUNCTION flowctl_set_password TO %I', who.name);
     IF NOT has_database_privilege(who.name, current_database(), 'CONNECT') THEN
@@ -83,14 +83,10 @@ BEGIN
     FOR rule IN SELECT * FROM json_to_recordset('@rules')
         AS rules (target text, reads text, payloads text[], writes jsonb)
     LOOP
-        EXECUTE format('REVOKE ALL ON %I FROM %I', rule.target, who.name);
         SELECT pg_get_serial_sequence(quote_ident(rule.target), attname) INTO numbers FROM pg_attribute
         WHERE attrelid = to_regclass(quote_ident(rule.target)) AND attidentity <> '';
-        IF numbers IS NOT NULL THEN
-            EXECUTE format('REVOKE ALL ON SEQUENCE %s FROM %I', numbers, who.name);
-            IF 'administer' = ANY (held) THEN  -- for dumps
-                EXECUTE format('GRANT SELECT ON SEQUENCE %s TO %I', numbers, who.name);
-            END IF;
+        IF numbers IS NOT NULL AND 'administer' = ANY (held) THEN  -- for dumps
+            EXECUTE format('GRANT SELECT ON SEQUENCE %s TO %I', numbers, who.name);
         END IF;
         IF rule.reads = ANY (held) OR rule.reads = '' THEN
             SELECT string_agg(quote_ident(attname), ', ') INTO readable FROM pg_attribute
@@ -109,45 +105,11 @@ BEGIN
 END
 $$;
 
-CREATE OR REPLACE FUNCTION flowctl_drop(who text) RETURNS void
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
-BEGIN
-    PERFORM flowctl_release_hosts(who);
-    IF shobj_description(to_regrole(quote_ident(who)), 'pg_authid') IS DISTINCT FROM '@mark' THEN
-        RETURN;
-    END IF;
-    EXECUTE format('GRANT %I TO CURRENT_USER', who);
-    EXECUTE format('DROP OWNED BY %I', who);
-    PERFORM pg_terminate_backend(pid) FROM pg_stat_activity
-    WHERE usename = who AND datname = current_database() AND pid <> pg_backend_pid();
-    BEGIN
-        EXECUTE format('DROP ROLE %I', who);
-    EXCEPTION WHEN dependent_objects_still_exist THEN
-        NULL;  -- another database uses it
-    END;
-END
-$$;
-
-CREATE OR REPLACE FUNCTION flowctl_set_password(who text, verifier text) RETURNS void
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
-BEGIN
-    IF who <> session_user::text AND NOT flowctl_may('administer')
-        OR NOT EXISTS (SELECT 1 FROM account WHERE name = who)
-    THEN
-        RAISE insufficient_privilege USING MESSAGE = format(
-            'account %s may not set the password of %s', session_user, who);
-    END IF;
-    IF who <> session_user::text THEN
-        PERFORM flowctl_release_hosts(who);
-    END IF;
-    EXECUTE format('ALTER ROLE %I PASSWORD %L', who, verifier);
-END
-$$;
-
 CREATE OR REPLACE FUNCTION flowctl_follow_account() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
 BEGIN
     IF TG_OP <> 'INSERT' AND (TG_OP = 'DELETE' OR OLD.name <> NEW.name) THEN
+        PERFORM flowctl_release_hosts(OLD.name);
         PERFORM flowctl_drop(OLD.name);
     END IF;
     IF TG_OP <> 'DELETE' THEN
@@ -167,7 +129,7 @@ BEGIN
 END
 $$;
 
-REVOKE EXECUTE ON FUNCTION flowctl_grant, flowctl_drop, flowctl_set_password FROM PUBLIC;
+REVOKE EXECUTE ON FUNCTION flowctl_grant FROM PUBLIC;
 
 DROP TRIGGER IF EXISTS flowctl_follow ON account;
 CREATE TRIGGER flowctl_follow AFTER INSERT OR UPDATE OR DELETE ON account
@@ -175,8 +137,7 @@ FOR EACH ROW EXECUTE FUNCTION flowctl_follow_account();
 """
 
 _REMOVE = """
-DROP FUNCTION IF EXISTS flowctl_follow_account, flowctl_enter_author, flowctl_set_password,
-    flowctl_drop, flowctl_may, flowctl_networks CASCADE;
+DROP FUNCTION IF EXISTS flowctl_follow_account, flowctl_enter_author, flowctl_may, flowctl_networks CASCADE;
 DROP FUNCTION IF EXISTS flowctl_grant(account), flowctl_rights_of(account) CASCADE;
 """
 _REMOVED = "".join(
@@ -185,6 +146,7 @@ _REMOVED = "".join(
         account_history.REMOVED,
         account_queues.REMOVED,
         account_hosts.REMOVED,
+        account_roles.REMOVED,
         _REMOVE,
     )
 )
@@ -224,6 +186,11 @@ def install(database: Database) -> None:
     _install(database)
 
 
+def is_current(database: Database) -> bool:
+    """Return whether the database has the rules of this program, or none."""
+    return _installed(database) in (None, _version())
+
+
 def refresh(database: Database) -> None:
     """Apply the present rules to all accounts after a migration or the load of a dump.
 
@@ -243,7 +210,9 @@ def refresh(database: Database) -> None:
 def remove(database: Database) -> None:
     """Drop the roles of all accounts and the rules, before the tables are dropped."""
     if database.driver.has_accounts and _installed(database) and _owner(database)[1]:
-        database.execute("DELETE FROM account")
+        # Those of an earlier version would also change the roles of other installations.
+        database.cursor().execute(_filled(account_roles.FUNCTIONS, _schema(database)))
+        database.execute("SELECT flowctl_drop(name, FALSE) FROM account")
         database.cursor().execute(_REMOVED)
 
 
@@ -266,23 +235,42 @@ def _installed(database: Database) -> str | None:
 
 
 def _install(database: Database) -> None:
-    schema = database.execute("SELECT quote_ident(current_schema())").fetchone()[0]
     note = f"COMMENT ON FUNCTION flowctl_may IS '{_version()}'"
-    database.cursor().execute("\n".join((_filled(schema), note)))
+    database.cursor().execute("\n".join((LOCK, _filled(_statements(), _schema(database)), note)))
+
+
+def _schema(database: Database) -> str:
+    return str(database.execute("SELECT quote_ident(current_schema())").fetchone()[0])
 
 
 def _version() -> str:
     """Return a text that changes with the rules."""
-    return sha256(_filled("").encode()).hexdigest()
+    return sha256(_filled(_statements(), "").encode()).hexdigest()
 
 
-def _filled(schema: str) -> str:
-    """Return all statements for a schema."""
+def _statements() -> str:
+    return "\n".join(
+        (
+            account_hosts.FUNCTIONS,
+            _FUNCTIONS,
+            account_roles.FUNCTIONS,
+            account_triggers.FUNCTIONS,
+            account_history.FUNCTIONS,
+            account_queues.FUNCTIONS,
+            *_of_tables(),
+            *account_triggers.triggers(),
+            account_queues.UNCHECKED,
+        )
+    )
+
+
+def _filled(text: str, schema: str) -> str:
+    """Return statements with the values for a schema."""
     values = {
         "@schema": schema,
         "@leases": f"{schema}.lease".replace("'", "''"),
         "@nodes": f"{schema}.node".replace("'", "''"),
-        "@mark": MARK,
+        "@mark": account_roles.MARK,
         "@rights": {role: sorted(rights | ({role} & DAEMONS)) for role, rights in RIGHTS.items()},
         "@rules": [
             {
@@ -296,18 +284,6 @@ def _filled(schema: str) -> str:
         "@defaults": _defaults(),
         "@cancelled": BY_USER,
     }
-    text = "\n".join(
-        (
-            account_hosts.FUNCTIONS,
-            _FUNCTIONS,
-            account_triggers.FUNCTIONS,
-            account_history.FUNCTIONS,
-            account_queues.FUNCTIONS,
-            *_of_tables(),
-            *account_triggers.triggers(),
-            account_queues.UNCHECKED,
-        )
-    )
     for name, value in values.items():
         plain = value if isinstance(value, str) else msgspec.json.encode(value).decode()
         text = text.replace(name, plain.replace("'", "''") if not isinstance(value, str) else plain)

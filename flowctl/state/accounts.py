@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import cached_property
+from typing import TypeVar
 
 from msgspec import structs
 
@@ -11,6 +13,8 @@ from flowctl.model.access import Account, Right
 from flowctl.state.database import Repository, reading, representable, writing
 from flowctl.state.rows import delete, insert, load, update
 from flowctl.state.tables import AccountRow
+
+T = TypeVar("T")
 
 LONGEST_NAME = 63
 """Bytes in the name of a role."""
@@ -35,7 +39,10 @@ class Accounts(Repository):
         if not self._is_served:
             return None
         # Roles that were set up before this table existed may lack the privilege to read it.
-        query = "SELECT session_user, has_table_privilege('account', 'SELECT')"
+        query = (
+            "SELECT session_user, to_regprocedure('flowctl_may(text)') IS NOT NULL"
+            " AND has_table_privilege(to_regclass('account'), 'SELECT')"
+        )
         name, is_readable = self.database.execute(query).fetchone()
         return self._find(name) if is_readable else None
 
@@ -51,6 +58,43 @@ class Accounts(Repository):
         return account.name if account else ""
 
     @writing
+    def locked(self, work: Callable[[], T]) -> T:
+        """Call `work` in one transaction, after all other changes of accounts; it may be called repeatedly.
+
+        Raises:
+            Refused: the rules in the database are those of another version.
+        """
+        from flowctl.state import account_sql
+
+        self.database.execute(f"SET LOCAL lock_timeout = '25s'; {account_sql.LOCK}")
+        if not account_sql.is_current(self.database):
+            raise Refused(
+                f"{self.database.driver.place} has the rules for accounts of another version of flowctl",
+                remedy="as the owner of the tables: flowctl db migrate",
+            )
+        return work()
+
+    @reading
+    def manager(self, name: str) -> str:
+        """Return where another installation manages the role of an account, such as `database shop`; else empty."""
+        return self.database.execute("SELECT flowctl_role_manager(%s)", (name,)).fetchone()[0] or ""
+
+    @reading
+    def missing_grant(self) -> str:
+        """Return the statement without which the owner cannot change all roles of accounts; else empty."""
+        return self.database.execute("SELECT flowctl_missing_grant()").fetchone()[0] or ""
+
+    @reading
+    def other_databases(self) -> list[str]:
+        """Return the other databases in which the present role owns tables or may use them."""
+        query = (
+            "SELECT DISTINCT datname FROM pg_shdepend JOIN pg_database ON pg_database.oid = dbid"
+            " WHERE refobjid = to_regrole(quote_ident(session_user))"
+            " AND classid = 'pg_class'::regclass AND datname <> current_database() ORDER BY 1"
+        )
+        return [name for (name,) in self.database.execute(query).fetchall()]
+
+    @writing
     def add(self, account: Account, password: str) -> None:
         """Create an account with its login role.
 
@@ -64,16 +108,19 @@ class Accounts(Repository):
         if not self._is_served:
             raise Refused(
                 f"{self.database.driver.place} has no accounts: whoever can open this file may do everything",
-                remedy="move to Postgres: `flowctl db dump` and `flowctl db load`",
+                remedy="move to Postgres: `flowctl backup` and `flowctl restore`",
             )
         account_sql.install(self.database)
         if len(account.name.encode()) > LONGEST_NAME:
             raise InvalidInput(f'the name "{account.name}" is longer than {LONGEST_NAME} bytes')
         if self._find(account.name):
             raise Conflict(f"account {account.name} already exists", remedy="choose another name")
-        if self.database.execute(
-            "SELECT 1 FROM pg_roles WHERE rolname = %s", (account.name,)
-        ).fetchone():
+        # The role of a deleted account remains if others have granted privileges to it.
+        taken = (
+            "SELECT 1 FROM pg_roles WHERE rolname = %s"
+            " AND shobj_description(oid, 'pg_authid') IS DISTINCT FROM flowctl_role_mark()"
+        )
+        if self.database.execute(taken, (account.name,)).fetchone():
             raise Conflict(
                 f"the database server already has a role {account.name}",
                 remedy="choose another name",

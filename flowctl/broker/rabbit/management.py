@@ -66,7 +66,7 @@ class RabbitAccounts:
         """Return the present state of a user for `restore`; None if there is none.
 
         Raises:
-            Conflict: flowctl did not create it.
+            Conflict: flowctl did not create it, or an installation in another virtual host uses it.
         """
         user = self._ask("GET", "users", name)
         if user is None:
@@ -76,7 +76,37 @@ class RabbitAccounts:
                 f"RabbitMQ already has a user {name} that flowctl did not create",
                 remedy=f"choose another name, or delete the user: rabbitmqctl delete_user {name}",
             )
+        if other := self.other_installation(name):
+            raise Conflict(
+                f"RabbitMQ user {name} belongs to the installation in virtual host {other}",
+                remedy="add an account with another name; if that installation is no longer in use: "
+                f"rabbitmqctl clear_permissions -p {other} {name}",
+            )
         return SavedUser(user, self._ask("GET", "permissions", self._vhost, name))
+
+    def other_installation(self, name: str) -> str:
+        """Return the virtual host of another installation of flowctl that a user serves; else empty."""
+        hosts = sorted(row["vhost"] for row in self._ask("GET", "users", name, "permissions") or [])
+
+        def has_flowctl(host: str) -> bool:
+            exchanges = self._ask("GET", "exchanges", host, columns="name", disable_stats="true")
+            return any(row["name"].startswith(_OWN) for row in exchanges or [])
+
+        # Without permissions here it was created for another, even if that has no network yet.
+        others = (host for host in hosts if host != self._vhost)
+        return next((host for host in others if self._vhost not in hosts or has_flowctl(host)), "")
+
+    def remove(self, name: str) -> str:
+        """Delete a user; if another installation uses it, only revoke its permissions and return that one.
+
+        Raises:
+            Conflict: flowctl did not create it.
+        """
+        if other := self.other_installation(name):
+            self._ask("DELETE", "permissions", self._vhost, name)
+        elif self.save(name):
+            self.delete(name)
+        return other
 
     def restore(self, name: str, saved: SavedUser | None) -> None:
         """Restore the state of a user that `save` returned."""
