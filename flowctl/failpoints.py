@@ -23,6 +23,8 @@ POINTS = (
     "scheduler.fired",  # a scheduled call is in the outbox, not published
     "scheduler.placed",  # a placement is stored, agents are not notified
     "scheduler.answering",  # a request for messages is carried out, not answered
+    "timer.fired",  # a due message is in the outbox, not published
+    "timer.published",  # it is published and confirmed, the outbox is not cleared
     "plug.renamed",  # it has its new name, the messages of its old queue have not moved
     "trash.recorded",  # a purge is on record, nothing has moved
     "trash.moved",  # purged messages are in the trash, not yet recorded in the journal

@@ -1,7 +1,7 @@
 """The daemon: main loop, timers and shutdown. Each cycle results in a one-line status.
 
-The main thread runs the planner. Separate threads renew the lease, fire schedules, publish the
-outbox, run slow tasks and delete old records, so that a slow broker never costs the lease and a
+The main thread runs the planner. Separate threads renew the lease, fire schedules and timers,
+publish the outbox, run slow tasks and delete old records, so that a slow broker never costs the lease and a
 slow database never blocks a stop.
 """
 
@@ -30,7 +30,7 @@ from schedulerd.timer import RETRY_DELAY, Timer
 
 log = logging.getLogger(__name__)
 
-LEASE, SCHEDULES, QUEUES, REQUESTS = "lease", "schedules", "queues", "requests"
+LEASE, SCHEDULES, QUEUES, REQUESTS, TIMERS = "lease", "schedules", "queues", "requests", "timers"
 """Threads that determine the time of their next run themselves."""
 PROMPT, SLOW, OLD = "prompt", "slow", "old"
 """Threads with periodic tasks."""
@@ -41,6 +41,8 @@ NEVER = 86400.0
 """Seconds until the next check if none is necessary."""
 REQUESTS_INTERVAL = 10.0
 """Seconds between checks for requests while notifications are received: one may be lost."""
+TIMERS_INTERVAL = 0.5
+"""Seconds between checks for new timers: the most by which a shorter delay is late."""
 LAST_ANSWERS = 5.0
 """Seconds that a scheduler which is to stop spends at most on requests that it has accepted."""
 IDLE_INTERVAL = 1.0
@@ -76,6 +78,7 @@ class Daemon:
         self._followers = (
             self._timer.alarm(self._fire_schedules, thread=SCHEDULES),
             self._timer.alarm(self._declare_queues, thread=QUEUES),
+            self._timer.alarm(self._fire_timers, thread=TIMERS),
         )
         """Threads to wake when the desired state changes."""
         self._requests = self._timer.alarm(self._answer_requests, thread=REQUESTS)
@@ -251,6 +254,19 @@ class Daemon:
         now = self.leadership.now
         tasks = self._act(SCHEDULES, lambda leader: leader.cron.fire(now()))
         return tasks.cron.rest(now()) if tasks else RETRY_DELAY
+
+    def _fire_timers(self) -> float:
+        """Publish delayed messages that are due; return the seconds until the next check."""
+        pause = RETRY_DELAY
+
+        def fire(leader: LeaderTasks) -> int:
+            nonlocal pause
+            count = leader.cancelled_timers.run(leader.flow_cache.fresh().revision)
+            pause = min(leader.timers.run(), TIMERS_INTERVAL)
+            return count
+
+        self._act(TIMERS, fire)
+        return pause
 
     def _declare_queues(self) -> float:
         """Declare queues; return the seconds until the next check."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from flowctl.services.control import Control
+from flowctl.services.timers import CancelledTimers, Dispatcher
 from schedulerd.alerts import AlertMonitor
 from schedulerd.autoscale import Autoscaler
 from schedulerd.cron import Cron
@@ -29,6 +30,8 @@ class LeaderTasks:
         self.autoscaler = Autoscaler(control, self.flow_cache, snapshots.quiet)
         self.queues = QueueSync(control, self.flow_cache, policy.queues_every, snapshots.quiet)
         self.claims = LeasedCalls(control)
+        self.timers = Dispatcher(control)
+        self.cancelled_timers = CancelledTimers(control)
         self.queue_requests = QueueRequests(control)
         self.adaptors = Adaptors(control, term)
         self.sampler = Sampler(control, snapshots, term)

@@ -54,6 +54,9 @@ def sweep(control: Control, flow_cache: FlowCache, now: datetime, age: float) ->
     stuck: set[str] = set()
     before = now - timedelta(seconds=age)
     while messages := control.store.traffic.unsent(before, BATCH, without=stuck):
+        if delayed := [message.repeated() for message in messages if message.delay]:
+            control.store.timers.adopt(delayed)
+            continue
         refused = publish(control, [message.repeated() for message in messages])
         left = [message for message in messages if message.message.id in refused]
         total += len(messages) - len(left)

@@ -28,7 +28,7 @@ from flowctl.model.queue_requests import (
     QueueRequest,
     size_of,
 )
-from flowctl.services import queues
+from flowctl.services import queue_contents, queues
 from flowctl.services.control import Control
 
 log = logging.getLogger(__name__)
@@ -121,7 +121,7 @@ class QueueRequests:
         match request.act:
             case QueueAction.PEEK:
                 queue, limit, offset = request.queues[0], request.limit, request.offset
-                found = self._control.broker.peek(queue, limit=limit, offset=offset)
+                found = queue_contents.peek(self._control, queue, limit=limit, offset=offset)
                 return QueueAnswer(messages=tuple(_fitting(found)))
             case QueueAction.LOCATE:
                 return self._locate(request)
@@ -137,18 +137,20 @@ class QueueRequests:
 
     def _change(self, request: QueueRequest) -> int:
         """Change queues, and return the number of messages or queues that were moved or removed."""
-        broker, (queue, *others) = self._control.broker, request.queues
+        control, (queue, *others) = self._control, request.queues
         match request.act:
             case QueueAction.PURGE:
-                return broker.purge(queue)
+                return queue_contents.purge(control, queue)
             case QueueAction.REMOVE:
-                return sum(broker.remove(queue, id_) for id_ in request.ids or ())
+                return queue_contents.remove(control, queue, request.ids or ())
             case QueueAction.MOVE:
-                return broker.move(queue, others[0], ids=request.ids, limit=request.limit)
+                return queue_contents.move(
+                    control, queue, others[0], ids=request.ids, limit=request.limit
+                )
             case QueueAction.DELETE:
-                return sum(broker.delete(name) for name in request.queues)
+                return sum(control.broker.delete(name) for name in request.queues)
             case QueueAction.EMPTY:
-                return broker.delete_all(request.queues)
+                return queue_contents.delete_all(control, request.queues)
             case _:
                 self._declare(request.queues)
                 return 0

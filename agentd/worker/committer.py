@@ -25,6 +25,7 @@ from agentd.worker.pool import Pool
 from agentd.worker.recording import is_winner, record
 from agentd.worker.replies import replies_from_record, replies_of
 from agentd.worker.start_counts import crash_loop_failure, start_event
+from agentd.worker.timers import TimerThread
 from flowctl.errors import Unavailable
 from flowctl.failpoints import reach
 from flowctl.model.calls import Answer, Call, Event
@@ -40,6 +41,8 @@ _RETRY_DELAYS = (0.05, 5.0)
 """First and longest delay, in seconds, between attempts while state or broker are unavailable."""
 MARK_SENT_INTERVAL = 1.0
 """Seconds for which published messages may stay in the outbox; after 5 s the scheduler resends them."""
+TIMERS_STOP = 1.0
+"""Seconds that a stop waits for timers that are being published; the scheduler sends the rest."""
 
 
 class Committer:
@@ -53,6 +56,7 @@ class Committer:
         self._callbacks = callbacks
         self._duplicates = Duplicates(control, worker)
         self._outputs = Outputs(control, self._acknowledge, callbacks.trouble, callbacks.full)
+        self._timers = TimerThread(control, consumer.queues)
         self._pending = PendingWork()
         self._changed = threading.Condition()
         self._stopping = threading.Event()
@@ -66,13 +70,16 @@ class Committer:
     def start(self) -> None:
         """Start the thread."""
         self._thread.start()
+        self._timers.start()
 
     def stop(self, timeout: float) -> None:
         """Commit all pending work, for at most `timeout` seconds."""
         self._stopping.set()
         with self._changed:
             self._changed.notify()
+        deadline = self._control.clock.monotonic() + timeout
         self._thread.join(timeout)
+        self._timers.stop(min(TIMERS_STOP, max(0.0, deadline - self._control.clock.monotonic())))
 
     @property
     def is_behind(self) -> bool:
@@ -252,6 +259,7 @@ class Committer:
             if is_awaited := item.is_awaited:
                 outcomes += replies_of(item, finished, took)
             won.acks_later &= is_awaited and finished.record
+        won.outgoing = self._without_timers(won.outgoing)
         is_single = len(won.items) == len(next_steps) == 1 and not won.outgoing
         if not (is_single and self._callbacks.run_step(won.items[0], next_steps[0])):
             won.outgoing += next_steps
@@ -262,14 +270,30 @@ class Committer:
             self._reply(replies_from_record(lost))
             self._outputs.publish(Batch(lost, []))
 
+    def _without_timers(self, committed: list[Outgoing]) -> list[Outgoing]:
+        """Return the messages to publish now; the commit has stored those with a delay as timers."""
+        if delays := [message.delay for message in committed if message.delay]:
+            self._timers.expect(delays)
+            return [message for message in committed if not message.delay]
+        return committed
+
     def _look_up(self, items: list[ActiveCall]) -> None:
         verdict = self._duplicates.judge(items)
         self._run_unless_fatal(verdict.run)
         self._reply(replies_from_record(verdict.ended))
         if verdict.ended:
-            self._outputs.publish(Batch(verdict.ended, verdict.unsent))
+            # Retries that workers of earlier releases left in the outbox: the scheduler makes them timers.
+            unsent = [message for message in verdict.unsent if not message.delay]
+            self._outputs.publish(Batch(verdict.ended, unsent))
         if later := verdict.elsewhere:
-            self._outputs.publish(Batch(later, self._duplicates.postponed(later)))
+            copies = self._duplicates.postponed(later)
+            self._retry(partial(self._postpone, Batch(later, []), copies))
+
+    def _postpone(self, batch: Batch, copies: Sequence[Outgoing]) -> None:
+        """Replace deliveries by timers."""
+        self._control.store.timers.add(copies)
+        self._timers.expect(copy.delay for copy in copies)
+        self._acknowledge(batch)
 
     def _arrive(self, arrivals: list[tuple[ActiveCall, Arrival]]) -> None:
         arrived = self._control.store.traffic.arrive([arrival for _, arrival in arrivals])

@@ -54,6 +54,10 @@ class Consumer:
         self.acks_due = inf
         """When `send_due_acks` must be called."""
 
+    def queues(self) -> frozenset[str]:
+        """Return the queues that are consumed."""
+        return self._queues[False] | self._queues[True]
+
     def consume(self, queues: Set[str], gathers: Set[str]) -> None:
         """Consume from exactly these queues; values for gathers come from `gathers`."""
         for is_gather, wanted in (

@@ -6,6 +6,7 @@ They are the keys of a recipe (see `flowctl explain`), which validates them.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from datetime import datetime, timedelta
 from typing import Literal, TypedDict
 
 Json = object
@@ -48,8 +49,8 @@ class ProcessorOptions(TypedDict, total=False):
     cpus: int | Literal["auto"]
     """The older name of `concurrency`."""
     scale: Mapping[str, Json]
-    idle_after: str | float
-    timeout: str | float
+    idle_after: str | float | timedelta
+    timeout: str | float | timedelta
     retry: int | Mapping[str, Json]
     rate: str | Mapping[str, Json]
     env: Mapping[str, str | Mapping[str, str]]
@@ -74,8 +75,8 @@ class SocketOptions(TypedDict, total=False):
     """Options of `socket`."""
 
     cron: str
-    every: str | float
-    at: str
+    every: str | float | timedelta
+    at: str | datetime
     payload: Json
     timezone: str
     catchup: Literal["skip", "once", "all"]

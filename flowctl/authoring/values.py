@@ -6,6 +6,7 @@ import posixpath
 import re
 import sys
 from collections.abc import Iterator, Mapping
+from datetime import datetime, timedelta
 from typing import Any, NamedTuple
 
 from flowctl.authoring.decorators import NETWORK, PLUGS, PROCESSOR, SOCKET, Edge, Mark
@@ -49,13 +50,29 @@ def recipe_of(cls: type) -> Values:
     name = mark.name or snake(cls.__name__)
     members = list(_members(cls)) if network else [_member(name, cls, mark)]
     _refuse_repeats(cls, [member.name for member in members])
-    return {
+    values = {
         "version": 1,
         "network": name,
         **(network.options if network else {}),
         "processors": {member.name: _processor(member, members) for member in members},
         "plugs": [_plug(*edge, members) for edge in _edges(members)],
     }
+    return {key: _with_plain_times(value) for key, value in values.items()}
+
+
+def _with_plain_times(value: object) -> object:
+    """Return options with each `timedelta` as seconds, and each `datetime` as text with its offset.
+
+    >>> _with_plain_times({"retry": {"cap": timedelta(minutes=2)}})
+    {'retry': {'cap': 120.0}}
+    """
+    if isinstance(value, timedelta):
+        return value.total_seconds()
+    if isinstance(value, datetime):
+        return (value if value.tzinfo else value.astimezone()).isoformat()
+    if isinstance(value, Mapping):
+        return {key: _with_plain_times(item) for key, item in value.items()}
+    return [_with_plain_times(item) for item in value] if isinstance(value, list) else value
 
 
 def _refuse_repeats(cls: type, names: list[str]) -> None:

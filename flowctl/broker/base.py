@@ -36,6 +36,13 @@ class Depth(Struct, frozen=True, kw_only=True):
     ready: int = 0
     unacked: int = 0
     consumers: int = 0
+    delayed: int = 0
+    """Messages that wait in timers; only `services.queue_contents` counts them."""
+
+    @property
+    def total(self) -> int:
+        """The number of all messages."""
+        return self.ready + self.unacked + self.delayed
 
 
 class QueuePosition(Struct, frozen=True, kw_only=True):
@@ -118,6 +125,8 @@ class Broker(Protocol):
 
     def publish(self, messages: Sequence[Outgoing], *, timeout: float = 30.0) -> None:
         """Publish and wait until every message is confirmed; confirms are pipelined.
+
+        Brokers delay nothing: store a message with a `delay` as a timer instead.
 
         Raises:
             PublishFailed: some were refused; all others are confirmed.
@@ -213,8 +222,8 @@ class Broker(Protocol):
     def export(self, queues: Iterable[str], take: Callable[[list[Outgoing]], None]) -> None:
         """Pass copies of all messages of these queues to `take`, oldest first, some at once.
 
-        Delayed messages are included, with the rest of their delay. `take` may be called in a thread of the
-        broker. Missing queues are skipped.
+        Messages that earlier releases delayed in the broker are included, with the rest of their delay. `take`
+        may be called in a thread of the broker. Missing queues are skipped.
 
         The embedded broker also returns messages that consumers have received. RabbitMQ does not, and while a
         queue is read, its consumers get no messages from it.

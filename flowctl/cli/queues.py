@@ -73,7 +73,7 @@ def peek(
     ] = False,
     offset: Annotated[int, typer.Option("--offset", min=0, help="Number of messages to skip.")] = 0,
 ) -> None:
-    """Show the messages in a queue, oldest first, without removing them."""
+    """Show the messages in a queue, oldest first and delayed ones last, without removing them."""
     session = session_of(ctx)
     with session.control() as control:
         name = queues.find(control, queue, dead=dead)
@@ -103,7 +103,7 @@ def purge(
     yes: Yes = False,
     for_good: ForGood = False,
 ) -> None:
-    """Move all messages of a queue to the trash; `flowctl undo` restores them.
+    """Move all messages of a queue, also delayed ones, to the trash; `flowctl undo` restores them.
 
     On RabbitMQ, moving a million messages takes minutes; deleting them with --for-good is instant.
     """
@@ -155,7 +155,7 @@ def trash(
         if not empty:
             show_table(queue_table(found, control.clock.now()), session.flags)
             return
-        waiting = sum(row.ready or 0 for row in found)
+        waiting = sum(row.held for row in found)
         session.confirm(f"Permanently delete {plural(waiting, 'message')}?", yes=yes)
         say(session.flags, f"{plural(bins.empty(control), 'queue')} deleted from the trash")
 

@@ -72,7 +72,7 @@ def _table(control: Control, name: str, rates: Sequence[QueueRates]) -> Table:
         return ordered(hosts_view(hosts.listed(control), now), "-cpu_percent")
     if name == "processors":
         return loads(resource_usage.loads(control, rates), now)
-    held = [queue for queue in rates if queue.ready or queue.unacked or queue.in_rate]
+    held = [queue for queue in rates if queue.held or queue.in_rate]
     return ordered(levels(held, now), "-ready")
 
 

@@ -21,6 +21,7 @@ from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, TypeAlias
 
+from flowctl.client.durations import Duration, timeout_seconds
 from flowctl.client.handles import Handle
 from flowctl.client.streams import AHEAD, aresults, handles, results
 from flowctl.client.values import payload
@@ -53,7 +54,7 @@ class PatternPart(ABC):
         self,
         values: Iterable[object],
         *,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
         ahead: int = AHEAD,
         return_exceptions: bool = False,
     ) -> Iterator[Any]:
@@ -66,6 +67,7 @@ class PatternPart(ABC):
             CallFailed: a call failed; raised in the place of its result.
             InvalidInput: `ahead` is not positive, or a value cannot be converted to JSON.
         """
+        timeout = timeout_seconds(timeout)
         with within(timeout):
             stream = self._stream(values, ahead)
         return results(stream, timeout, return_exceptions)
@@ -74,11 +76,12 @@ class PatternPart(ABC):
         self,
         values: Iterable[object],
         *,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
         ahead: int = AHEAD,
         return_exceptions: bool = False,
     ) -> AsyncIterator[Any]:
         """Yield the same as `map`, without blocking the event loop."""
+        timeout = timeout_seconds(timeout)
         with within(timeout):
             stream = await asyncio.to_thread(self._stream, values, ahead)
         async for result in aresults(stream, timeout, return_exceptions):
@@ -104,7 +107,9 @@ class Pattern(PatternPart):
         """Return the pattern itself, which is already a step."""
         return self
 
-    def __call__(self, value: object = None, *, timeout: float | None = None, key: str = "") -> Any:
+    def __call__(
+        self, value: object = None, *, timeout: Duration | None = None, key: str = ""
+    ) -> Any:
         """Send a value, wait, and return the final result.
 
         Raises:
@@ -112,11 +117,12 @@ class Pattern(PatternPart):
             TimedOut: it did not end in time. It continues.
             NotFound: the socket does not exist.
         """
+        timeout = timeout_seconds(timeout)
         with within(timeout):
             return self.send(value, key=key).result(timeout)
 
     async def acall(
-        self, value: object = None, *, timeout: float | None = None, key: str = ""
+        self, value: object = None, *, timeout: Duration | None = None, key: str = ""
     ) -> Any:
         """Return the same as a plain call, without blocking the event loop.
 
@@ -124,6 +130,7 @@ class Pattern(PatternPart):
             CallFailed: a step failed.
             TimedOut: it did not end in time. It continues.
         """
+        timeout = timeout_seconds(timeout)
         with within(timeout):
             return await (await self.asend(value, key=key)).aresult(timeout)
 

@@ -42,11 +42,18 @@ class QueueRow(Struct, frozen=True):
     """Why its messages are not consumed; empty if they are."""
     target: str = ""
     """The socket that a plug leads to; the name of the plug may contain a former one, or none."""
+    delayed: int | None = None
+    """Messages that wait for a delay or a retry."""
+
+    @property
+    def due(self) -> int:
+        """The known number of messages that are ready or being processed."""
+        return (self.ready or 0) + (self.unacked or 0)
 
     @property
     def held(self) -> int:
-        """The known number of messages, including those being processed."""
-        return (self.ready or 0) + (self.unacked or 0)
+        """The known number of messages, including those being processed and delayed ones."""
+        return self.due + (self.delayed or 0)
 
     @property
     def reader(self) -> str:

@@ -26,7 +26,7 @@ def _queue(control: Control, name: str) -> Sheet:
     (row,) = blocked_messages.explained(
         control, rows or [QueueRow(full, "", orphaned_queues.LEFT, full)]
     )
-    waiting = queues.peek(control, full, limit=10) if row.ready else []
+    waiting = queues.peek(control, full, limit=10) if row.ready or row.delayed else []
     oldest = ("Oldest messages", traffic_views.messages(waiting, now))
     return flow_views.row_sheet("queue", full, flow_views.QUEUES, row, now, oldest)
 

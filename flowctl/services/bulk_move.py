@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from flowctl.services import queue_contents
 from flowctl.services.control import Control
 
 SLICE = 10_000
@@ -21,20 +22,20 @@ def ignore_progress(_moved: int, _of: int) -> None:
 
 
 def move_all(control: Control, source: str, target: str, told: LogLine = ignore_progress) -> int:
-    """Move the messages that are now ready in a queue to the end of another one; return their number.
+    """Move the messages that are now ready or delayed in a queue to the end of another one; return their number.
 
     Raises:
         NotFound: one of the queues does not exist.
         PublishFailed: the target is full; the messages that fit were moved.
     """
-    moved = some = control.broker.move(source, target, limit=SLICE)
+    moved = some = queue_contents.move(control, source, target, limit=SLICE)
     if some < SLICE:
         return moved
-    depth = control.broker.depth([source]).get(source)
-    left = depth.ready if depth else 0
+    depth = queue_contents.depths(control, [source]).get(source)
+    left = depth.ready + depth.delayed if depth else 0
     total = moved + left
     while left > 0 and some:
         told(moved, total)
-        some = control.broker.move(source, target, limit=min(SLICE, left))
+        some = queue_contents.move(control, source, target, limit=min(SLICE, left))
         moved, left = moved + some, left - some
     return moved

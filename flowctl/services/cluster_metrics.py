@@ -24,7 +24,7 @@ from flowctl.model.fleet import Agent, Worker
 from flowctl.model.flow import Processor, Track
 from flowctl.model.states import GONE, AgentStatus, CallStatus
 from flowctl.planning.desired_concurrency import target_concurrency
-from flowctl.services import fleet, queues
+from flowctl.services import fleet, queue_contents, queues
 from flowctl.services.control import Control
 
 _RECORDED = {Track.ALL: OUTCOMES, Track.ERRORS: OUTCOMES[1:], Track.NONE: ()}
@@ -134,7 +134,7 @@ def _place(processor: Processor) -> tuple[str, str]:
 def _queues(control: Control) -> Iterator[Metric]:
     rows = queues.rows_of(control)
     try:
-        depths = control.broker.depth([row.name for row in rows])
+        depths = queue_contents.depths(control, [row.name for row in rows])
     except BrokerUnavailable:
         depths = None
     yield _gauge("broker_up", "Whether the broker answers", (), [((), int(depths is not None))])
@@ -146,6 +146,9 @@ def _queues(control: Control) -> Iterator[Metric]:
     live = [(values, depth) for values, depth, is_dead in known if not is_dead]
     waiting = ((values, depth.ready) for values, depth in live)
     yield _gauge("queue_messages", "Messages that wait in a queue", _QUEUE, waiting)
+    delayed = ((values, depth.delayed) for values, depth in live)
+    text = "Messages that wait for a delay or a retry"
+    yield _gauge("queue_delayed_messages", text, _QUEUE, delayed)
     # RabbitMQ reports only the deliveries to the process that asks
     if control.settings.broker.startswith("embedded:"):
         unacked = ((values, depth.unacked) for values, depth in live)

@@ -55,7 +55,10 @@ class RecordedBroker:
     def __init__(self, rows: Sequence[QueueRow]) -> None:
         self._depths = {
             row.name: Depth(
-                ready=row.ready or 0, unacked=row.unacked or 0, consumers=row.consumers or 0
+                ready=row.ready or 0,
+                unacked=row.unacked or 0,
+                consumers=row.consumers or 0,
+                delayed=row.delayed or 0,
             )
             for row in rows
         }

@@ -8,11 +8,13 @@ from concurrent.futures import Future
 from contextlib import suppress
 from threading import Event
 
+from flowctl.broker.properties import encode_all, to_properties
 from flowctl.clock import time_left, until_deadline
 from flowctl.errors import (
     BrokerDenied,
     BrokerUnavailable,
     PublishFailed,
+    StateDenied,
     Unavailable,
 )
 from flowctl.model.access import DAEMONS, Right
@@ -45,23 +47,23 @@ def publish(
 ) -> None:
     """Send messages, and return when they are durable; `meanwhile` is called before waiting for that.
 
-    If a message `may_be_offered` to its consumer, this also returns when its outcome is recorded.
+    With a `delay` in seconds, they wait in the database. If a message `may_be_offered` to its consumer, this
+    also returns when its outcome is recorded.
 
     Raises:
         PublishFailed: the queue refused some; `accepted` names those that it took.
     """
     control.may_write(Right.SEND, socket.network)
     outgoing = [Outgoing(queue=socket.queue, message=message, delay=delay) for message in made]
+    if delay:
+        _set_timers(control, outgoing)
+        return
     outgoing = _offered(control, outgoing) if may_be_offered else outgoing
     try:
         reasons, left = _sent(control, outgoing, meanwhile)
     except BrokerDenied:
         _refuse_without_right(control, socket.network)
-        if not delay:
-            raise
-        # The accounts of people cannot publish with a delay: the scheduler does it for them.
-        control.store.traffic.post(outgoing)
-        return
+        raise
     if "unroutable" in reasons.values():
         # Nobody has used the queue yet. It is made only now, as it nearly always is there.
         queues.declare(control, queues.socket_specs(socket))
@@ -76,6 +78,18 @@ def publish(
         untold = reasons.keys() | {sent.message.id for sent in left}
         accepted = tuple(message.id for message in made if message.id not in untold)
         raise PublishFailed(reasons, accepted=accepted)
+
+
+def _set_timers(control: Control, outgoing: Sequence[Outgoing]) -> None:
+    """Store delayed messages, or none of them if a broker would refuse one when it is due."""
+    _, reasons = encode_all(outgoing, lambda delayed: to_properties(delayed.message))
+    if reasons:
+        raise PublishFailed(reasons)
+    try:
+        control.store.timers.add(outgoing)
+    except StateDenied:
+        _refuse_without_right(control, queues.network_of(outgoing[0].queue))
+        raise
 
 
 def _offered(control: Control, outgoing: list[Outgoing]) -> list[Outgoing]:

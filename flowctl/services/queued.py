@@ -8,16 +8,17 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from flowctl.broker.base import QueuePosition
 from flowctl.errors import NotFound, StateDenied, TimedOut
-from flowctl.formatting import plural
+from flowctl.formatting import clock_time, plural
 from flowctl.model.call_queries import CallFilter
 from flowctl.model.calls import Call, Result
 from flowctl.model.ids import CallId, is_id
 from flowctl.model.inputs import Input
-from flowctl.model.messages import Failure
+from flowctl.model.messages import Failure, Timer
+from flowctl.model.naming import is_trash
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import CallRecords, QueueRow
 from flowctl.services import calls, events, health, queues, trash, waiting
@@ -56,7 +57,14 @@ def find(control: Control, name: str) -> Found:
     except NotFound:
         if not is_id(name):
             raise
-    # In the order in which a message moves: outbox, queue, record. So none is missed on its way.
+    # In the order in which a message moves: timer, outbox, queue, record. So none is missed on its way.
+    if timer := timer_of(control, name):
+        return _delayed(control, timer)
+    return _search(control, name)
+
+
+def _search(control: Control, name: str) -> Found:
+    """Return a call that was neither recorded nor delayed a moment ago."""
     unsent = None
     with suppress(StateDenied):  # an account may not be allowed to read payloads
         unsent = control.store.traffic.unsent_message(name)
@@ -77,6 +85,25 @@ def find(control: Control, name: str) -> Found:
         if outside:
             return _found(control, outside, rows.get(outside.queue))
     raise NotFound("call", name, remedy=remedy)
+
+
+def timer_of(control: Control, call_id: str) -> Timer | None:
+    """Return the timer of a delayed call; its message is empty if the account may not read payloads."""
+    try:
+        return control.store.timers.find(call_id)
+    except StateDenied:
+        return control.store.timers.find(call_id, with_payload=False)
+
+
+def _delayed(control: Control, timer: Timer) -> Found:
+    rows = {row.name: row for row in queues.rows_of(control)}
+    if is_trash(timer.queue):
+        rows = {row.name: row for row in trash.listed(control)}
+    message = structs.replace(timer.message, delayed_until=timer.due_at)
+    found = _found(
+        control, QueuePosition(queue=timer.queue, message=message), rows.get(timer.queue)
+    )
+    return found if message.content_type else structs.replace(found, given=None)
 
 
 def records(control: Control, call: Call) -> CallRecords:
@@ -170,7 +197,9 @@ def _standing(
     if place.delivered:
         return CallStatus.QUEUED, f"a worker has received it from {place.queue} and will start it"
     if place.ahead is None:
-        return CallStatus.QUEUED, f"its delivery to {place.queue} is delayed"
+        due_at = place.message.delayed_until
+        until = f" until {clock_time(due_at, 'seconds')}" if due_at else ""
+        return CallStatus.QUEUED, f"its delivery to {place.queue} is delayed{until}"
     before = f"after {plural(place.ahead, 'message')}" if place.ahead else "first"
     why = _unserved(control, network, socket)
     return CallStatus.QUEUED, f"{before} in {place.queue}" + (f": {why}" if why else "")

@@ -23,7 +23,7 @@ from flowctl.model.messages import Message
 from flowctl.model.naming import DEAD, dead_queue, nearest, target_place, with_queue
 from flowctl.model.queue_requests import page_after
 from flowctl.model.summaries import QueueRow
-from flowctl.services import change_log, orphaned_queues, trash
+from flowctl.services import change_log, orphaned_queues, queue_contents, trash
 from flowctl.services.bulk_move import LogLine, ignore_progress, move_all
 from flowctl.services.cancelled_runs import letters_to_send
 from flowctl.services.control import Control
@@ -86,7 +86,7 @@ def counted(control: Control, network: str = "") -> list[QueueRow]:
     chosen = scope(control, network)
     rows = rows_of(control, chosen)
     rows += orphaned_queues.rows(control, chosen, {row.name for row in rows})
-    depths = control.broker.depth([row.name for row in rows])
+    depths = queue_contents.depths(control, [row.name for row in rows])
     filled = [_filled(row, depths.get(row.name, Depth())) for row in rows]
     shown = [row for row in filled if row.role != LEFT or row.held]
     return sorted(shown, key=lambda row: row.name)
@@ -111,17 +111,15 @@ def modelled(control: Control) -> set[str]:
 
 
 def _filled(row: QueueRow, held: Depth) -> QueueRow:
-    return structs.replace(row, ready=held.ready, unacked=held.unacked, consumers=held.consumers)
+    return structs.replace(
+        row, ready=held.ready, unacked=held.unacked, consumers=held.consumers, delayed=held.delayed
+    )
 
 
 def waiting(control: Control, names: Iterable[str]) -> dict[str, int]:
-    """Return the number of messages of each queue that is not empty."""
-    depths = control.broker.depth(names)
-    return {
-        name: depth.ready + depth.unacked
-        for name, depth in sorted(depths.items())
-        if depth.ready + depth.unacked
-    }
+    """Return the number of messages of each queue that is not empty, including delayed ones."""
+    depths = queue_contents.depths(control, names)
+    return {name: depth.total for name, depth in sorted(depths.items()) if depth.total}
 
 
 def find(control: Control, word: str, *, dead: bool = False) -> str:
@@ -144,7 +142,7 @@ def find(control: Control, word: str, *, dead: bool = False) -> str:
         for row in rows
         if row.owner == owner and (not network or row.network == network) and _is_role(row, role)
     ]
-    if not (exact or owned) and "." in name and control.broker.depth([name]):
+    if not (exact or owned) and "." in name and queue_contents.depths(control, [name]):
         return name  # the queue still exists after the removal of its socket or plug
     return _only(exact or owned, word, [row.name for row in rows])
 
@@ -164,12 +162,12 @@ def _only(found: Sequence[str], word: str, known: Sequence[str]) -> str:
 
 
 def peek(control: Control, queue: str, *, limit: int = 50, offset: int = 0) -> list[Message]:
-    """Return messages of a queue, oldest first, without removing them.
+    """Return messages of a queue, oldest first and delayed ones last, without removing them.
 
     A queue that does not exist yet is empty.
     """
     try:
-        return control.broker.peek(queue, limit=limit, offset=offset)
+        return queue_contents.peek(control, queue, limit=limit, offset=offset)
     except NotFound:
         return []
 
@@ -177,7 +175,7 @@ def peek(control: Control, queue: str, *, limit: int = 50, offset: int = 0) -> l
 def browse(control: Control, queue: str) -> Iterator[list[Message]]:
     """Yield all messages of a queue in batches, oldest first, without removing them."""
     with suppress(NotFound):
-        yield from control.broker.browse(queue)
+        yield from queue_contents.browse(control, queue)
 
 
 def declare(control: Control, specs: Sequence[QueueSpec]) -> str:
@@ -214,7 +212,7 @@ def purge(
     if not for_good:
         return trash.throw(control, queue, command, told=told)
     number = _note(control, "purge", f"{command} --for-good", [queue], "")
-    count = control.broker.purge(queue)
+    count = queue_contents.purge(control, queue)
     return _deleted(control, number, count)
 
 
@@ -229,7 +227,7 @@ def remove(control: Control, queue: str, ids: Sequence[str], *, for_good: bool =
     if not for_good:
         return trash.throw(control, queue, command, named)
     number = _note(control, "remove", f"{command} --for-good", [queue], "")
-    count = sum(control.broker.remove(queue, name) for name in named)
+    count = queue_contents.remove(control, queue, named)
     return _deleted(control, number, count)
 
 
@@ -290,16 +288,16 @@ def move(control: Control, source: str, target: str, ids: Sequence[str], *, limi
         return count
     shift = Shift(source=source, target=target, ids=tuple(known))
     number = change_log.begin(control, "move", command, shift) if control.author else 0
-    count = control.broker.move(source, target, ids=known)
+    count = queue_contents.move(control, source, target, ids=known)
     control.store.journal.settle(number, f"{plural(count, 'message')} moved to {target}")
     return count
 
 
 def _few(control: Control, queue: str, limit: int) -> list[str]:
     """Return the IDs of the messages to move, for changes of users up to `MOST_KNOWN` messages."""
-    waits = control.broker.depth([queue])
-    ready = waits[queue].ready if queue in waits else 0
-    if control.author is None or min(ready, limit or ready) > MOST_KNOWN:
+    depth = queue_contents.depths(control, [queue]).get(queue, Depth())
+    count = depth.ready + depth.delayed
+    if control.author is None or min(count, limit or count) > MOST_KNOWN:
         return []
     return [message.id for message in everything(control, queue, limit)]
 
@@ -311,7 +309,7 @@ def _moved(control: Control, source: str, target: str, named: list[str] | None, 
         return send_again(control, source, target, [letter.id for letter in letters])
     if named is None and not limit:
         return move_all(control, source, target)
-    return control.broker.move(source, target, ids=named, limit=limit)
+    return queue_contents.move(control, source, target, ids=named, limit=limit)
 
 
 def return_letters(control: Control, dead: str, letters: Iterable[Message]) -> dict[str, int]:
@@ -344,7 +342,7 @@ def send_again(control: Control, dead: str, target: str, ids: Sequence[str]) -> 
     """Send dead letters to a queue and return how many."""
     # Reopen the record first: an outcome of a call recorded as failed would be ignored.
     control.store.traffic.reopen(ids)
-    return control.broker.move(dead, target, ids=ids)
+    return queue_contents.move(control, dead, target, ids=ids)
 
 
 def network_of(queue: str) -> str:
@@ -391,7 +389,7 @@ def delete_all(control: Control, names: Iterable[str]) -> int:
         return 0
     control.may_write(Right.DEVELOP, *{network_of(name) for name in names})
     throw_all(control, names)
-    return control.broker.delete_all(names)
+    return queue_contents.delete_all(control, names)
 
 
 def throw_all(control: Control, names: Iterable[str]) -> None:

@@ -30,6 +30,8 @@ SHORTEST_PAUSE, LONGEST_PAUSE = 0.02, 0.2
 class RequestedQueues:
     """A broker that requests from the scheduler what this account may not do itself; all else is direct."""
 
+    is_requested = True
+
     def __init__(self, broker: Broker, store: Store, clock: Clock) -> None:
         self._broker, self._store, self._clock = broker, store, clock
 

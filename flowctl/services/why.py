@@ -114,13 +114,17 @@ def _waiting(control: Control, found: Processor) -> Iterator[Reason]:
     if blocked := obstacles.broker(control):
         yield blocked
     mine = {queue.queue for queue in blocked_messages.queues_of(control, found)}
-    waits = [row for row in rows if row.name in mine and row.held]
+    for row in rows:
+        if row.name in mine and row.delayed:
+            what = f"{plural(row.delayed, 'message')} in {row.name} delayed, or before a retry"
+            yield Reason(what=what, remedy=f"flowctl queue peek {row.name}")
+    waits = [row for row in rows if row.name in mine and row.due]
     limit = blocked_messages.rate_of(found)
     if waits and limit:
         yield limit[0]
     more = "" if limit or blocked_messages.of_processor(found) else f"flowctl scale {found.name}=+1"
     for row in waits:
-        yield Reason(what=f"{plural(row.held, 'message')} waiting in {row.name}", remedy=more)
+        yield Reason(what=f"{plural(row.due, 'message')} waiting in {row.name}", remedy=more)
 
 
 def _failed(control: Control, found: Processor) -> Iterator[Reason]:

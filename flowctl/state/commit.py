@@ -119,6 +119,8 @@ class CommitRepository(Repository):
         outgoing += steps
         if len(items) < len(batch) or len(outgoing) + len(sent) > MAX_ONE_STATEMENT:
             return set()
+        if any(message.delay for _, message in outgoing):
+            return set()  # the procedure writes no timers
         ordered = [items[id_] for id_ in sorted(items)]
         rows = [self._row(outcome) for outcome in ordered]
         groups = (
@@ -148,6 +150,9 @@ class CommitRepository(Repository):
             forget(self.database, sent)
         recorded = {outcome.call.id: outcome for outcome in reversed(batch) if outcome.record}
         rows = {id_: self._row(recorded[id_]) for id_ in sorted(recorded)}
+        # If this batch is repeated, its timers may have fired meanwhile.
+        delaying = [id_ for id_, outcome in recorded.items() if _has_delay(outcome)]
+        timed = self._written_before(recorded, delaying)
         won = upsert(self.database, "call", _WITH_INPUT, list(rows.values()), OUTCOME)
         mine = won | self._written_before(recorded, recorded.keys() - won)
         kept = [
@@ -159,7 +164,13 @@ class CommitRepository(Repository):
         told = [outcome for outcome in kept if outcome.call.id in won]
         write_events(self.database, self._told(told, [rows[e.call.id] for e in told]))
         loose = [outcome for outcome in batch if not outcome.record]
-        if outgoing := [(e.call.id, out) for e in (*kept, *loose) for out in e.outgoing]:
+        outgoing = [
+            (outcome.call.id, message)
+            for outcome in (*kept, *loose)
+            for message in outcome.outgoing
+            if not (message.delay and outcome.call.id in timed)
+        ]
+        if outgoing:
             put(self.database, outgoing)
         self._release(kept, loose)
         return told, {CallId(id_) for id_ in mine}
@@ -239,6 +250,10 @@ class CommitRepository(Repository):
         known = {id_ for (id_,) in select(self.database, [CallRow.id], mine, is_open)}
         rows = {call.id: call_row(self.database, call) for call in calls if call.id in known}
         upsert(self.database, "call", COLUMNS, [rows[id_] for id_ in sorted(rows)], _UNRECORDED)
+
+
+def _has_delay(outcome: Finished) -> bool:
+    return bool(outcome.outgoing) and any(message.delay for message in outcome.outgoing)
 
 
 def _results(items: Iterable[Finished]) -> Rows:

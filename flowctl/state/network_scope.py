@@ -63,7 +63,7 @@ CONDITIONS: Mapping[str, Condition] = {
         _equals("network"),
     ),
     **dict.fromkeys(("slot", "gathering", "firing", "fire"), _begins("socket", ".")),
-    **dict.fromkeys(("outbox", "claim"), _begins("queue", ".")),
+    **dict.fromkeys(("outbox", "claim", "timer"), _begins("queue", ".")),
     "trash": _begins("origin", "."),
     "result": _of_call("call_id"),
     "sample": _sample,

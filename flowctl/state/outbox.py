@@ -7,25 +7,29 @@ worker dies.
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from msgspec import structs
 
+from flowctl.model.canvas import read_pointer
 from flowctl.model.commits import Claim, Known
 from flowctl.model.ids import CallId
-from flowctl.model.messages import Outgoing
+from flowctl.model.messages import Outgoing, Timer
+from flowctl.model.naming import is_trash
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.bulk_sql import delete_rows, insert_new
 from flowctl.state.call_leases import leased
 from flowctl.state.database import Database, Repository, idempotent_writing, reading, writing
 from flowctl.state.drivers import Rows
 from flowctl.state.fields import encode, micros
-from flowctl.state.rows import delete, load, select, update
+from flowctl.state.rows import delete, load, select, server_time, update
 from flowctl.state.traffic_tables import CallRow, ClaimRow, OutboxRow
 
 _COLUMNS = ("message_id", "attempt", "owner", "queue", "created_at", "outgoing")
 _MESSAGE = (OutboxRow.queue, OutboxRow.outgoing)
-_KEY = ("message_id", "attempt", "queue")
+KEY = ("message_id", "attempt", "queue")
+"""The key of a message, in the outbox and among the timers."""
+_TIMER_COLUMNS = (*KEY, "due_at", "place", "in_trash", "run_id", "canvas", "message")
 _TOLD = sorted(TERMINAL | {CallStatus.RETRYING, CallStatus.RUNNING})
 
 
@@ -145,8 +149,33 @@ def _message(queue: str, outgoing: Outgoing) -> Outgoing:
 
 
 def put(database: Database, messages: Sequence[tuple[str, Outgoing]]) -> None:
-    """Write messages with their owners; existing ones are unchanged."""
+    """Write messages with their owners; existing ones are unchanged. Those with a delay become timers."""
+    if delayed := [outgoing for _, outgoing in messages if outgoing.delay]:
+        put_timers(database, timers_of(delayed, server_time(database)))
+        messages = [(owner, outgoing) for owner, outgoing in messages if not outgoing.delay]
     insert_new(database, "outbox", *posted(database, messages))
+
+
+def timers_of(messages: Sequence[Outgoing], since: datetime) -> list[Timer]:
+    """Return the timers of messages whose delays count from a moment."""
+    return [
+        Timer(outgoing.queue, outgoing.message, since + timedelta(seconds=outgoing.delay), place)
+        for place, outgoing in enumerate(messages)
+    ]
+
+
+def put_timers(database: Database, timers: Sequence[Timer]) -> None:
+    """Write timers; existing ones are unchanged."""
+    insert_new(database, "timer", _TIMER_COLUMNS, [_timer_row(timer) for timer in timers])
+
+
+def _timer_row(timer: Timer) -> tuple[object, ...]:
+    message = timer.message
+    pointer = read_pointer(message.canvas) if message.canvas else None
+    return (
+        message.id, message.attempt, timer.queue, micros(timer.due_at), timer.place,
+        int(is_trash(timer.queue)), message.run_id, pointer.canvas if pointer else "", encode(message),
+    )  # fmt: skip
 
 
 def forget(database: Database, messages: Sequence[Outgoing]) -> None:
@@ -167,5 +196,5 @@ def posted(database: Database, messages: Sequence[tuple[str, Outgoing]]) -> Rows
 def keys(messages: Sequence[Outgoing]) -> Rows:
     """Return the keys of messages in the outbox."""
     return Rows(
-        _KEY, [(message.message.id, message.message.attempt, message.queue) for message in messages]
+        KEY, [(message.message.id, message.message.attempt, message.queue) for message in messages]
     )

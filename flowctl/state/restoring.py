@@ -8,20 +8,18 @@ from __future__ import annotations
 from datetime import datetime
 from typing import NamedTuple
 
-from msgspec import structs
-
 from flowctl.model.messages import Outgoing
 from flowctl.model.states import CallStatus
 from flowctl.state.database import Database
-from flowctl.state.fields import encode
-from flowctl.state.rows import insert, select, update
+from flowctl.state.outbox import put_timers, timers_of
+from flowctl.state.rows import delete, insert, select, update
 from flowctl.state.schema import ALL
 from flowctl.state.tables import CounterRow, table_name
 from flowctl.state.traffic_tables import LeaseRow, OutboxRow
 
 _REVISION = CounterRow.name == "revision"
 _LEADER = LeaseRow.name == "leader"
-_NO_DELAY = '%"delay":0.0%'
+_NO_DELAY = '%"delay":0.0}'
 _OPEN = (CallStatus.RECEIVED, CallStatus.RUNNING, CallStatus.RETRYING)
 
 
@@ -93,26 +91,29 @@ def release(database: Database, at: datetime) -> int:
     database.execute("DELETE FROM outbox WHERE message_id IN (SELECT call_id FROM claim)")
     # The scheduler returns claims without a worker to their queues.
     database.execute("UPDATE claim SET worker = '', expires_at = 0")
-    _shorten_delays(database, at)
+    # A timer that a full queue refused during the backup has passed through the outbox.
+    database.execute(
+        "DELETE FROM outbox WHERE (message_id, attempt) IN (SELECT message_id, attempt FROM timer)"
+    )
+    _set_timers(database, at)
     return _delete_incomplete(database)
 
 
-def _shorten_delays(database: Database, at: datetime) -> None:
-    """Subtract the time since the backup from the delays of messages."""
-    passed = max(0.0, (database.clock.now() - at).total_seconds())
+def _set_timers(database: Database, at: datetime) -> None:
+    """Convert the delayed messages of earlier releases, whose delays count from the backup, to timers."""
     fields = (OutboxRow.message_id, OutboxRow.attempt, OutboxRow.queue)
     # Only the keys are read at once: each message may have megabytes.
     for key in select(database, fields, ~(OutboxRow.outgoing**_NO_DELAY)):
         where = [field == value for field, value in zip(fields, key, strict=True)]
         outgoing: Outgoing = select(database, [OutboxRow.outgoing], *where)[0][0]
-        later = structs.replace(outgoing, delay=max(0.0, outgoing.delay - passed))
-        update(database, OutboxRow, where, outgoing=encode(later))
+        put_timers(database, timers_of([outgoing], at))
+        delete(database, OutboxRow, *where)
 
 
 def _delete_incomplete(database: Database) -> int:
     missing = " AND ".join(
         f"NOT EXISTS (SELECT 1 FROM {table} WHERE {key} = call.id)"
-        for table, key in (("outbox", "message_id"), ("claim", "call_id"))
+        for table, key in (("outbox", "message_id"), ("timer", "message_id"), ("claim", "call_id"))
     )
     statuses = ", ".join(f"'{status}'" for status in _OPEN)
     found = database.execute(f"DELETE FROM call WHERE status IN ({statuses}) AND {missing}")

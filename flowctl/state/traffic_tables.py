@@ -68,6 +68,23 @@ class OutboxRow(Table):
         primary_key = CompositeKey("message_id", "attempt", "queue")
 
 
+class TimerRow(Table):
+    """Messages that wait for a delay or a retry; `run_id` and `canvas` are for cancellations."""
+
+    message_id = TextField()
+    attempt = BigIntegerField()
+    queue = TextField()
+    due_at = TimeColumn()
+    place = BigIntegerField()
+    in_trash = BigIntegerField()
+    run_id = TextField()
+    canvas = TextField()
+    message = JsonColumn(Message)
+
+    class Meta:
+        primary_key = CompositeKey("message_id", "attempt", "queue")
+
+
 class ClaimRow(Table):
     """Long calls that are held by a claim."""
 

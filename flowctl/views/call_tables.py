@@ -36,6 +36,10 @@ _JSON = frozenset({"application/json", ARGUMENTS, BOUND, FAILURE})
 """Content types whose bodies are JSON; some are specific to flowctl, such as named arguments."""
 
 
+def _due(value: Any, now: datetime) -> str:
+    return f"in {duration(max(0.0, (value - now).total_seconds()))}" if value else NOTHING
+
+
 def _size(value: Any, _now: datetime) -> str:
     return size(value) if value else NOTHING
 
@@ -226,6 +230,7 @@ MESSAGES = (
     Field("argument", wide=True),
     Field("attempt", right=True),
     Field("sent_at", show=age, title="SENT"),
+    Field("delayed_until", show=_due, title="DUE"),
     Field("size", lambda message: len(message.body), _size, right=True),
     Field("reason", show=_short),
     Field("origin", wide=True),

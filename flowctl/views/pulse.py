@@ -200,6 +200,7 @@ def _queue(queue: QueueRates, size: int, width: int) -> Line:
     pieces = [
         (f"  {elide(queue.name, size):<{size}}", Tone.NAME),
         (f"  {count(queue.held):>5} waiting", tone),
+        (f" ({count(queue.delayed)} delayed)" if queue.delayed else "", Tone.DIM),
         (why, tone),
         (rates, Tone.PLAIN),
         (until, Tone.WARN if end == "full" else Tone.DIM),

@@ -34,6 +34,7 @@ LEVELS = (
     Field("role"),
     Field("ready", show=number, right=True),
     Field("unacked", show=number, right=True),
+    Field("delayed", show=number, right=True),
     Field("in", lambda level: level.in_rate, _rate, right=True),
     Field("out", lambda level: level.out_rate, _rate, right=True),
     Field("trend", show=_trend),

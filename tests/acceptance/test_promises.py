@@ -173,6 +173,21 @@ def test_what_expired_never_runs_and_the_rest_does(cluster: Cluster) -> None:
         assert net.ready("a.brief.dead") == 2
 
 
+def test_a_cancelled_call_ends_without_waiting_for_its_retry(cluster: Cluster) -> None:
+    with stage(cluster, "patient") as net:
+        retry = {"max": 1, "backoff": "365d", "cap": "365d"}
+        net.apply({"a": net.coded(CODE, "fails", retry=retry)})
+        (sent,) = net.send("a.fails", [0])
+        until(lambda: net.calls("a.fails", CallStatus.RETRYING), "it fails")
+        (message,) = cluster.json("queue", "peek", "patient/a.fails")["items"]
+        assert (message["id"], message["attempt"]) == (sent, 2)
+        left = datetime.fromisoformat(message["delayed_until"]) - datetime.now(UTC)
+        assert timedelta(days=364) < left < timedelta(days=365, seconds=1)
+        net.say("cancel", sent)
+        assert net.ended([sent])[sent].status is CallStatus.CANCELLED
+        assert len(net.executions()) == 1
+
+
 def test_a_delayed_call_never_begins_before_its_time(cluster: Cluster) -> None:
     with stage(cluster, "delayed") as net:
         net.apply({"a": net.coded(CODE, "timed")})

@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from flowctl.broker.base import Broker, QueueSpec
 from flowctl.model.messages import Outgoing
+from tests.earlier_delays import delay_in_broker
 from tests.inbox import consuming, outgoing, publish, until_ready
 
 
@@ -33,8 +34,9 @@ def test_all_messages_are_copied_in_order_and_stay(
         assert inbox.bodies() == bodies
 
 
-def test_delayed_messages_keep_their_delay(broker: Broker, queue: str) -> None:
-    broker.publish([outgoing(queue, "later", delay=600.0), outgoing(queue, "now")])
+def test_delayed_messages_keep_their_delay(broker: Broker, broker_url: str, queue: str) -> None:
+    delay_in_broker(broker_url, outgoing(queue, "later", delay=600.0))
+    broker.publish([outgoing(queue, "now")])
     found = {copy.message.body: copy for copy in exported(broker, queue)}
     assert found[b"now"].delay == 0
     assert 590 <= found[b"later"].delay <= 750
@@ -53,12 +55,12 @@ def test_only_the_embedded_broker_shows_received_messages(
 
 
 def test_a_delayed_message_that_becomes_ready_meanwhile_is_copied(
-    broker: Broker, connect: Callable[[], Broker], name: Callable[[str], str]
+    broker: Broker, broker_url: str, connect: Callable[[], Broker], name: Callable[[str], str]
 ) -> None:
     empty, filled, other = name("empty"), name("filled"), connect()
     broker.declare([QueueSpec(name=empty), QueueSpec(name=filled)])
     publish(broker, filled, 1)
-    broker.publish([outgoing(empty, "later", delay=1.0)])
+    delay_in_broker(broker_url, outgoing(empty, "later", delay=1.0))
     found: set[str] = set()
 
     def take(copies: list[Outgoing]) -> None:

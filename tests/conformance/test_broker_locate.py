@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from flowctl.broker.base import Broker
 from flowctl.model.ids import new_id
+from tests.earlier_delays import delay_in_broker
 from tests.inbox import outgoing, publish
 
 Name = Callable[[str], str]
@@ -23,9 +24,11 @@ def test_a_waiting_message_is_found_with_what_is_before_it(broker: Broker, queue
     assert [one.body for one in broker.peek(queue)] == [b"0", b"1", b"2", b"wanted", b"0"]
 
 
-def test_a_delayed_message_is_found_with_the_queue_it_is_for(broker: Broker, queue: str) -> None:
+def test_a_delayed_message_is_found_with_the_queue_it_is_for(
+    broker: Broker, broker_url: str, queue: str
+) -> None:
     wanted = outgoing(queue, "later", delay=600.0)
-    broker.publish([wanted])
+    delay_in_broker(broker_url, wanted)
     place = broker.locate(wanted.message.id, [queue])
     assert place is not None
     assert (place.queue, place.ahead, place.message.body) == (queue, None, b"later")

@@ -56,9 +56,8 @@ def test_the_longest_names_work(
     id_, header = "i" * id_size, "h" * header_size
     one = message(id=id_, origin=names[1], plug=queue, parent=id_, extra={header: "x"})
     broker.publish([Outgoing(queue=name, message=one) for name in names])
-    broker.publish([Outgoing(queue=queue, message=one, delay=0.1)])
-    found = inbox.wait(4)
-    assert sorted(each.queue for each in found) == sorted([*names, queue])
+    found = inbox.wait(3)
+    assert sorted(each.queue for each in found) == sorted(names)
     assert {(each.message.id, *each.message.extra) for each in found} == {(id_, header)}
     inbox.subscribed().close()
     for name in names:

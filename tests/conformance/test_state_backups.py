@@ -106,7 +106,9 @@ def test_what_daemons_held_is_free_after_a_restoration(
 
     loaded = other.dumps.restore(iter(lines), "backup")
     assert loaded.incomplete == 1
-    delays = [sent.delay for sent in other.traffic.unsent(until, 10)]
+    assert other.traffic.unsent(until, 10) == []
+    now = other._clock.now()
+    delays = [(other.timers.find(id_).due_at - now).total_seconds() for id_ in ("waits", "later")]
     assert delays[0] < 5.0
     assert 7000 < delays[1] < 7200
     (free,) = other.traffic.expired_claims(other._clock.now(), 10)

@@ -41,14 +41,14 @@ def test_a_commit_keeps_everything_of_a_call(store: Store) -> None:
         call=kept,
         result=b"\x00\xff1",
         content_type="application/octet-stream",
-        outgoing=(outgoing("d1", delay=1.5),),
+        outgoing=(outgoing("d1"),),
         events=(event("c1", "received"), event("c1", "postrun")),
     )
     assert store.traffic.commit([item]) == {"c1"}
     assert store.traffic.call("c1") == kept
     result = store.traffic.result("c1")
     assert (result.body, result.content_type) == (b"\x00\xff1", "application/octet-stream")
-    assert store.traffic.unsent(LATER, 9) == [outgoing("d1", delay=1.5)]
+    assert store.traffic.unsent(LATER, 9) == [outgoing("d1")]
     told = store.events.list(kind="call", object="c1")
     assert [each.action for each in told] == ["received", "postrun"]
     assert store.traffic.call("c1").received_at == NOON
@@ -117,7 +117,7 @@ def test_a_terminal_call_is_not(store: Store, status: CallStatus) -> None:
 
 
 def test_a_retry_is_the_message_itself(store: Store) -> None:
-    again = outgoing("c1", "shop.parse.rows", delay=2.0, attempt=2)
+    again = outgoing("c1", "shop.parse.rows", attempt=2)
     retry = finished("c1", again, result=None, status=CallStatus.RETRYING)
     assert store.traffic.commit([retry]) == {"c1"}
     assert store.traffic.unsent(LATER, 9) == [again]

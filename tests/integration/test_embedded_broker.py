@@ -20,6 +20,7 @@ from flowctl.broker.base import QueueSpec
 from flowctl.broker.embedded import delivery_thread, sessions
 from flowctl.broker.embedded.broker import EmbeddedBroker
 from flowctl.errors import BrokerUnavailable, PublishFailed
+from tests.earlier_delays import delay_in_broker
 from tests.inbox import PATIENCE, consuming, depth, outgoing, publish, until, until_ready
 from tests.needs import need
 from tests.programs import Program
@@ -363,7 +364,9 @@ def test_numbers_agree_with_the_rows_after_everything(
     ):
         for number in range(20):
             publish(broker, "q", 5, start=number * 5)
-            broker.publish([outgoing("t"), outgoing("q", delay=0.05), outgoing("q", delay=60.0)])
+            broker.publish([outgoing("t")])
+            late = outgoing("q", delay=0.05), outgoing("q", delay=60.0)
+            delay_in_broker(f"embedded:///{path}", *late)
             other.move("q", "t", limit=2)
             held.subscribed().nack([one.tag for one in held.all[-2:]])
             broker.purge("t")

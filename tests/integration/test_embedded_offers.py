@@ -232,7 +232,6 @@ def test_what_cannot_be_offered_is_left_unchanged(worker, sender):
         sender.call(keyed=True),
         sender.call(again=True),
         sender.call("x" * offer_sender.MAX_OFFERED),
-        Outgoing(queue="q", message=sender.call().message, delay=1.0),
         Outgoing(queue="q", message=message()),
         Outgoing(queue="missing", message=sender.call().message),
     ]

@@ -12,12 +12,12 @@ import pika
 import pytest
 
 from flowctl.broker.base import QueueSpec
-from flowctl.broker.rabbit.arguments import LOST, delay_level
+from flowctl.broker.rabbit.arguments import LOST
 from flowctl.broker.rabbit.broker import RabbitBroker
 from flowctl.errors import BrokerUnavailable, NotFound, PublishFailed, QueueMismatch
 from flowctl.model.ids import new_id
-from flowctl.model.messages import Outgoing
-from tests.inbox import Inbox, message, outgoing, until, until_ready
+from tests.earlier_delays import delay_in_broker
+from tests.inbox import Inbox, outgoing, until, until_ready
 from tests.servers.ports import free_port
 from tests.servers.rabbitmq import PASSWORD
 
@@ -136,52 +136,20 @@ def test_consuming_what_is_not_there_is_an_error(broker: RabbitBroker) -> None:
         broker.consume(["no-such-queue"], prefetch=1, on_delivery=Inbox().on_delivery)
 
 
-def test_a_delay_needs_a_queue_that_is_there(broker: RabbitBroker, queue: str) -> None:
-    missing, present = outgoing("no-such-queue", delay=0.1), outgoing(queue, delay=0.1)
-    with pytest.raises(PublishFailed) as caught:
-        broker.publish([missing, present])
-    assert caught.value.reasons == {missing.message.id: "unroutable"}
-    until_ready(broker, queue, 1)
-
-
-def test_a_queue_made_by_somebody_else_takes_delayed_messages(
-    broker: RabbitBroker, raw: Any
-) -> None:
-    name = f"test.foreign.{new_id()[:8]}"
-    raw.queue_declare(name, durable=True)
-    broker.publish([outgoing(name, delay=0.1)])
-    until_ready(broker, name, 1)
-    raw.queue_delete(name)
-
-
 def test_delayed_messages_of_a_deleted_queue_hold_up_nobody(
-    broker: RabbitBroker, queue: str
+    broker: RabbitBroker, rabbit_url: str, queue: str
 ) -> None:
     """With at-least-once dead letters, 32 that cannot be routed would stop their whole level."""
     delay = 3.0  # so long that their queue is deleted before any of them comes
     doomed = f"test.doomed.{new_id()[:8]}"
     broker.declare([QueueSpec(name=doomed)])
-    broker.publish([outgoing(queue, delay=delay)])
-    broker.publish([outgoing(doomed, delay=delay) for _ in range(50)])
+    delay_in_broker(rabbit_url, outgoing(queue, delay=delay))
+    delay_in_broker(rabbit_url, *(outgoing(doomed, delay=delay) for _ in range(50)))
     assert broker.delete(doomed)
-    broker.publish([outgoing(queue, delay=delay)])
+    delay_in_broker(rabbit_url, outgoing(queue, delay=delay))
     until_ready(broker, queue, 2)
     until(lambda: ready(broker, LOST) >= 50)
     broker.purge(LOST)
-
-
-def test_a_delayed_message_carries_no_traces_of_its_wait(broker: RabbitBroker, queue: str) -> None:
-    sent = message(extra={"mine": "kept"}, attempt=3)
-    broker.publish([Outgoing(queue=queue, message=sent, delay=0.1)])
-    until_ready(broker, queue, 1)
-    assert broker.peek(queue) == [sent]
-
-
-def test_the_same_wait_shares_one_level(broker: RabbitBroker, queue: str) -> None:
-    assert delay_level(0.65) == delay_level(0.7)
-    broker.publish([outgoing(queue, delay=0.65), outgoing(queue, delay=0.7)])
-    assert broker.depth([f"flowctl.delay.{delay_level(0.7)}ms"])
-    until_ready(broker, queue, 2)
 
 
 def test_what_expired_says_why_and_where_it_was(broker: RabbitBroker) -> None:

@@ -95,11 +95,10 @@ def test_a_queue_is_there_for_good_once_it_was_declared(
 ) -> None:
     """RabbitMQ that crashes loses the messages of a quorum queue younger than half a second."""
     bodies = publish(broker, queue, 20)
-    broker.publish([outgoing(queue, "delayed", delay=0.2)])
     rabbit_server.kill()
     rabbit_server.start()
-    until(lambda: depth(broker, queue).ready == 21)
-    assert sorted(one.body.decode() for one in broker.peek(queue)) == sorted([*bodies, "delayed"])
+    until(lambda: depth(broker, queue).ready == 20)
+    assert sorted(one.body.decode() for one in broker.peek(queue)) == sorted(bodies)
 
 
 def test_an_orderly_restart_is_survived_by_everything_that_waits(

@@ -52,7 +52,6 @@ def user(shared_rabbit: RabbitServer) -> Iterator[Callable[..., RabbitBroker]]:
 
 ACTS: dict[str, Callable[[RabbitBroker, str], object]] = {
     "publish": lambda broker, queue: broker.publish([outgoing(queue)]),
-    "delay": lambda broker, queue: broker.publish([outgoing(queue, delay=0.1)]),
     "declare": lambda broker, queue: broker.declare([QueueSpec(name=queue)]),
     "delete": lambda broker, queue: broker.delete(queue, if_empty=False),
     "purge": lambda broker, queue: broker.purge(queue),
@@ -66,8 +65,8 @@ ACTS: dict[str, Callable[[RabbitBroker, str], object]] = {
     ("rights", "resource", "acts"),
     [
         ({"write": "^(web|flowctl).*"}, "exchange 'amq.default'", ["publish"]),
-        ({"write": "^(web|amq).*"}, "'flowctl.", ["delay", "declare"]),
-        ({"configure": "^web.*"}, "'flowctl.", ["delay", "declare"]),
+        ({"write": "^(web|amq).*"}, "'flowctl.", ["declare"]),
+        ({"configure": "^web.*"}, "'flowctl.", ["declare"]),
         ({"configure": "^flowctl.*"}, "queue 'web.", ["declare", "delete"]),
         ({"read": "^flowctl.*"}, "queue 'web.", ["purge", "peek", "move", "remove"]),
     ],
@@ -90,24 +89,13 @@ def test_each_act_names_the_missing_right(
     until_ready(broker, queue, 1)
 
 
-def test_a_refused_publish_does_not_stop_permitted_ones(
-    user: Callable[..., RabbitBroker], queue: str
-) -> None:
-    broker = user(write="^(flowctl|web).*")
-    delayed = broker.publish_soon([outgoing(queue, delay=0.1)])
-    with pytest.raises(BrokerDenied, match=r"amq\.default"):
-        broker.publish([outgoing(queue)])
-    assert delayed.result(60) is None
-    until_ready(broker, queue, 1)
-
-
 def test_the_documented_rights_suffice(user: Callable[..., RabbitBroker], queue: str) -> None:
     sender = user(configure="^$", write=r"^amq\\.default$", read="^$")
     sender.publish([outgoing(queue)])
     own = r"web\\.|flowctl\\."
     server = user(configure=f"^({own})", write=rf"^({own}|amq\\.default$)", read=f"^({own})")
     assert server.refusals([QueueSpec(name=queue)]) == []
-    server.publish([outgoing(queue, delay=0.1)])
+    server.publish([outgoing(queue)])
     until_ready(server, queue, 2)
 
 

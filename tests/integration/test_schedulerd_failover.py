@@ -16,6 +16,7 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.broker.base import QueueSpec
 from flowctl.errors import Conflict
 from flowctl.model.fleet import Agent, Resources
 from flowctl.model.flow import NetworkSpec, ProcessorSpec, SocketSpec
@@ -26,6 +27,7 @@ from flowctl.planning.placement import plan
 from flowctl.recipe.diff import diff
 from flowctl.services.control import Control, open_control
 from flowctl.settings import load
+from tests import stores
 from tests.cluster import PATIENCE, until
 from tests.fleets import SOURCE
 from tests.stores import migrate
@@ -221,6 +223,23 @@ def test_a_crash_in_each_window_costs_nothing(
     ids = [message.id for message in _messages(control)]
     assert len(ids) == len(set(ids))
     assert [deployment.cpus for deployment in control.store.fleet.deployments()] == [1]
+
+
+@pytest.mark.parametrize("point", ["timer.fired:kill", "timer.published:kill"])
+def test_a_timer_survives_a_crash_while_it_fires(
+    control: Control, schedulers: Schedulers, point: str
+) -> None:
+    declare(control, ticking(every=86400))
+    control.broker.declare([QueueSpec(name=QUEUE)])
+    control.store.timers.add([stores.outgoing("c1", QUEUE, delay=0.1)])
+    name = schedulers.start(FLOWCTL_FAILPOINT=point)
+    assert schedulers.running.pop(name).wait(PATIENCE) == -signal.SIGKILL
+    schedulers.start(FLOWCTL_SWEEP_AFTER="1")
+    until(lambda: not control.store.traffic.unsent_message("c1"), "the outbox is swept")
+    assert control.store.timers.find("c1") is None
+    # A worker runs a flagged copy only if the call has not run.
+    flags = [message.again for message in _messages(control)]
+    assert flags == ([True] if "fired" in point else [False, True])
 
 
 def test_a_silent_agent_is_lost_and_what_it_had_moves(

@@ -22,7 +22,8 @@ from flowctl.broker.embedded.rows import NewMessage, Transaction
 from flowctl.broker.embedded.wire import pack, unpack
 from flowctl.errors import NotFound, PublishFailed
 from flowctl.model.ids import CallId, RunId
-from flowctl.model.messages import Message
+from flowctl.model.messages import Message, Outgoing
+from tests.earlier_delays import insert_delayed
 
 SPECS = {
     spec.name: spec
@@ -104,25 +105,30 @@ class Rows(RuleBasedStateMachine):
         self.places += 1
         return self.places
 
-    @rule(name=names, number=st.integers(1, 5), delay=st.sampled_from([0.0, 0.0, 3.0, 7.0]))
-    def publish(self, name: str, number: int, delay: float) -> None:
+    @rule(name=names, delay=st.sampled_from([3.0, 7.0]))
+    def delay_as_earlier_releases(self, name: str, delay: float) -> None:
+        if shelf := self.shelves.get(name):
+            self.count += 1
+            message = Message(id=CallId(str(self.count)), run_id=RunId("r"), body=b"")
+            late = Outgoing(queue=name, message=message)
+            self.do(lambda _: insert_delayed(self.connection, late, self.now + delay))
+            shelf.delayed.append(Row(message.id, due=self.now + delay))
+
+    @rule(name=names, number=st.integers(1, 5))
+    def publish(self, name: str, number: int) -> None:
         posted = []
         for _ in range(number):
             self.count += 1
             call_id = str(self.count)
             message = Message(id=CallId(call_id), run_id=RunId(call_id), body=b"")
             kept = pack(message)
-            posted.append(
-                NewMessage(queue=name, message_id=call_id, properties=kept, body=b"", delay=delay)
-            )
+            posted.append(NewMessage(queue=name, message_id=call_id, properties=kept, body=b""))
         refused = self.do(lambda tx: rows.insert(tx, posted))
         expected = {}
         for one in posted:
             shelf, spec = self.shelves.get(name), SPECS[name]
             if shelf is None:
                 expected[one.message_id] = "unroutable"
-            elif delay:
-                shelf.delayed.append(Row(one.message_id, due=self.now + delay))
             elif spec.max_length and len(shelf.ready) >= spec.max_length:
                 expected[one.message_id] = "full"
             else:

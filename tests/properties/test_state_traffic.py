@@ -78,7 +78,7 @@ class Traffic(RuleBasedStateMachine):
 
     @rule(id_=_IDS, worker=_WORKERS, attempt=_ATTEMPTS)
     def retry(self, id_: str, worker: str, attempt: int) -> None:
-        again = outgoing(id_, "q", delay=1.0, attempt=attempt + 1)
+        again = outgoing(id_, "q", attempt=attempt + 1)
         self._commit(self._item(id_, worker, attempt, CallStatus.RETRYING, [again]))
 
     def _item(

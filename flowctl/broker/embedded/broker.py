@@ -256,7 +256,6 @@ def _new_message(outgoing: Outgoing) -> NewMessage:
         message_id=message.id,
         properties=pack(message),
         body=message.body,
-        delay=outgoing.delay,
     )
 
 

@@ -22,7 +22,7 @@ BUSY = 1.0
 READY = 0
 """`message.owner` of a message ready for delivery; greater values are session ids."""
 DELAYED = -1
-"""`message.owner` of a delayed message."""
+"""`message.owner` of a message that an earlier release delayed."""
 
 _OPENING = Lock(is_inner=True)
 _FIND_BLOCKER = "find the hung process that has locked the file"

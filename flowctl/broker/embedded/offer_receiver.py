@@ -243,7 +243,6 @@ def _insert(session: int, offer: Offer, tx: rows.Transaction) -> bool:
         message_id=message.id,
         properties=offer.properties,
         body=message.body,
-        delay=0.0,
     )
     rows.insert_held(tx, session, offer.number, queue, new)
     return True

@@ -154,7 +154,7 @@ def _packet(outgoing: Outgoing) -> bytes:
     would confirm it while the first is only in memory.
     """
     message = outgoing.message
-    if outgoing.delay or message.keyed or message.again or len(message.body) > MAX_OFFERED:
+    if message.keyed or message.again or len(message.body) > MAX_OFFERED:
         return b""
     try:
         packet = msgspec.msgpack.encode((outgoing.queue, pack(message), message.body))

@@ -39,7 +39,6 @@ class NewMessage(Struct, frozen=True, kw_only=True):
     message_id: str
     properties: bytes
     body: bytes
-    delay: float
 
 
 class Claimed(Struct, frozen=True, kw_only=True):
@@ -65,7 +64,7 @@ class Transaction:
         self.touched: set[int] = set()
         """Queues whose consumers must be notified."""
         self.next_due: float | None = None
-        """The earliest due time of messages delayed here."""
+        """The earliest time at which a message written here expires."""
         self.awake = 0
         """The session of this process, which needs no notification."""
         self.after: list[Callable[[], object]] = []
@@ -142,11 +141,11 @@ def insert(tx: Transaction, posted: Sequence[NewMessage]) -> dict[str, str]:
         row = tx.queue(item.queue)
         if row is None:
             refused[item.message_id] = "unroutable"
-        elif item.delay <= 0 and 0 < row.spec.max_length <= row.ready:
+        elif 0 < row.spec.max_length <= row.ready:
             refused[item.message_id] = "full"
         else:
             accepted.append((item, row))
-            row.ready += item.delay <= 0
+            row.ready += 1
     _write(tx, accepted)
     return refused
 
@@ -205,7 +204,7 @@ def release_all(tx: Transaction, session: int) -> None:
 
 
 def process_due(tx: Transaction) -> None:
-    """Make delayed messages ready when due, and move expired ones."""
+    """Make messages ready that earlier releases delayed, and move expired ones."""
     # The indexes are named explicitly: SQLite would otherwise scan all waiting messages.
     due = tx.execute(
         "SELECT id, queue FROM message INDEXED BY message_due"
@@ -249,18 +248,15 @@ def _read_queue(tx: Transaction, name: str) -> QueueRow | None:
 def _write(tx: Transaction, accepted: Sequence[tuple[NewMessage, QueueRow]]) -> None:
     messages, contents = [], []
     for place, (item, row) in zip(tx.take_ids(len(accepted)), accepted, strict=True):
-        if item.delay > 0:
-            owner, ready_at, expires_at = DELAYED, tx.now + item.delay, None
-        else:
-            owner, ready_at, expires_at = READY, None, _expiry(tx, row.spec)
-        messages.append((place, row.id, owner, place, item.message_id, ready_at, expires_at))
+        expires_at = _expiry(tx, row.spec)
+        messages.append((place, row.id, READY, place, item.message_id, expires_at))
         contents.append((place, item.properties, item.body))
-        tx.plan(ready_at or expires_at)
-        tx.count("ready" if owner == READY else "delayed", row.id, 1)
+        tx.plan(expires_at)
+        tx.count("ready", row.id, 1)
         tx.touched.add(row.id)
     tx.executemany(
-        "INSERT INTO message (id, queue, owner, seq, message_id, ready_at, expires_at)"
-        " VALUES (?, ?, ?, ?, ?, ?, ?)",
+        "INSERT INTO message (id, queue, owner, seq, message_id, expires_at)"
+        " VALUES (?, ?, ?, ?, ?, ?)",
         messages,
     )
     tx.executemany("INSERT INTO content VALUES (?, ?, ?)", contents)

@@ -83,7 +83,7 @@ class RabbitBroker:
             RabbitConnection(self._loop, one, self._place, passwords) for one in parameters
         ]
         self._publish_link, self._consume_link, self._admin_link = self._links
-        self._topology = Topology(self._publish_link, by_network=is_by_network(url))
+        self._topology = Topology(by_network=is_by_network(url))
         self._publisher = Publisher(self._loop, self._publish_link, self._topology)
         self._speaker = ReplySender(self._loop, self._publish_link)
         self._subscriptions: list[RabbitSubscription] = []

@@ -13,13 +13,9 @@ from concurrent.futures import Future
 from typing import Any
 
 from pika import BasicProperties
-from pika.exceptions import ChannelClosedByBroker
 
 from flowctl.broker.properties import PREFIX, check_short, encode_all, salvage, to_properties
 from flowctl.broker.rabbit.arguments import (
-    LONGEST_DELAY,
-    delay_level,
-    delay_names,
     denied,
     network_exchange,
     refused_name,
@@ -43,7 +39,7 @@ from flowctl.broker.rabbit.topology import Topology
 from flowctl.broker.rabbit.window import UnconfirmedPublishes
 from flowctl.broker.rabbit.wire import header_of
 from flowctl.clock import SystemClock
-from flowctl.errors import BrokerDenied, BrokerUnavailable, Malformed, PublishFailed
+from flowctl.errors import BrokerUnavailable, PublishFailed
 from flowctl.model.messages import Outgoing
 
 WINDOW = 512
@@ -56,7 +52,6 @@ STUCK_AFTER = 30.0
 MAX_EMITTED = 256 * 1024
 """Maximum bytes of frames collected before they are passed to the socket."""
 _REOPEN = 0.2
-_NO_DELAY = "this account cannot publish messages with a delay"
 
 
 class PendingMessage:
@@ -68,7 +63,6 @@ class PendingMessage:
         "exchange",
         "header",
         "id",
-        "level",
         "properties",
         "queue",
         "returned",
@@ -79,7 +73,6 @@ class PendingMessage:
     ) -> None:
         self.queue, self.id, self.properties, self.body = queue, message_id, properties, body
         self.header = header_of(properties)
-        self.level = 0
         self.exchange = ""
         self.returned = False
         self.batch: Batch
@@ -142,9 +135,6 @@ class Publisher:
         for item in items:
             item.batch = batch
         if self._topology.by_network:
-            if any(item.level for item in items):
-                batch.end(BrokerDenied(_NO_DELAY))
-                return batch.future
             for item in items:
                 item.exchange = network_exchange(item.queue)
         self._loop.call(lambda: self._accept(batch, items, timeout))
@@ -193,7 +183,6 @@ class Publisher:
     # -- the channel ------------------------------------------------------------------------
 
     def _on_up(self, connection: Any) -> None:
-        self._topology.forget()
         # Messages sent during an alarm are processed after it, although their sender got an error.
         self._accepted = False
         probe = accepted(by_network=self._topology.by_network)
@@ -239,7 +228,6 @@ class Publisher:
         if channel is not self._channel:
             return
         self._take_back()
-        self._topology.forget()
         if refusal := refusal_of(error):
             self._deny(refusal)
         elif (limit := size_limit(str(error))) is not None:
@@ -279,15 +267,10 @@ class Publisher:
             self._waiting.popleft()
             self._waiting_bytes -= len(item.body)
             if is_wanted:
-                self._send_or_prepare(item)
+                self._send(item)
         self._emit()
 
-    def _send_or_prepare(self, item: PendingMessage) -> None:
-        if item.level and not self._topology.knows(item.level, item.queue):
-            self._topology.prepare(
-                item.level, item.queue, lambda fault: self._prepared(item, fault)
-            )
-            return
+    def _send(self, item: PendingMessage) -> None:
         if not self._watching:
             self._watch()
         self._window.sent(item, len(item.body))
@@ -308,17 +291,6 @@ class Publisher:
         if self._frames:
             frames, self._frames, self._frames_size = self._frames, [], 0
             self._link.connection.emit(b"".join(frames))
-
-    def _prepared(self, item: PendingMessage, error: Exception | None) -> None:
-        if not isinstance(error, ChannelClosedByBroker):
-            # Done, or the connection was lost: then it waits for the next one.
-            self._waiting.appendleft(item)
-            self._waiting_bytes += len(item.body)
-            self._pump()
-        elif refusal := refusal_of(error):
-            item.batch.end(denied(refusal))
-        else:
-            self._settle(item, "unroutable" if is_missing(error) else "refused")
 
     def _watch(self) -> None:
         self._watching = True
@@ -386,10 +358,4 @@ def encode_messages(messages: Sequence[Outgoing]) -> tuple[list[PendingMessage],
 def _item(outgoing: Outgoing) -> PendingMessage:
     message = outgoing.message
     check_short("queue", outgoing.queue)
-    item = PendingMessage(outgoing.queue, message.id, to_properties(message), message.body)
-    if outgoing.delay > 0:
-        item.level = delay_level(outgoing.delay)
-        item.exchange, _ = delay_names(item.level)
-        if item.level > LONGEST_DELAY:
-            raise Malformed(f"a delay of {outgoing.delay:g} s is longer than RabbitMQ supports")
-    return item
+    return PendingMessage(outgoing.queue, message.id, to_properties(message), message.body)

@@ -10,7 +10,7 @@ from flowctl.errors import NotFound
 from flowctl.formatting import plural
 from flowctl.model.messages import Message
 from flowctl.model.naming import DEAD
-from flowctl.services import queues
+from flowctl.services import queue_contents, queues
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.tui.actions import Action, Effect, Group, change, command
@@ -29,7 +29,7 @@ from flowctl.views.tones import Tone
 ROWS = 200
 """The maximum number of messages that are listed, oldest first."""
 _PAGE = 500
-_FIRST = ("id", "sent_at", "body", "reason", "size", "attempt")
+_FIRST = ("id", "sent_at", "body", "reason", "delayed_until", "size", "attempt")
 _QUEUES = frozenset({"queue", "plug", "socket", "failure"})
 
 
@@ -213,9 +213,9 @@ def peek(control: Control, about: Target) -> Peeked:
     """Return the messages of a queue, plug, socket or group of failures."""
     queue = _queue_of(control, about)
     seen = queues.peek(control, queue, limit=ROWS)
-    held = control.broker.depth([queue]).get(queue)
+    held = queue_contents.depths(control, [queue]).get(queue)
     table = in_order(messages(seen, control.clock.now()), _FIRST)
-    return Peeked(queue, board(table), max(len(seen), held.ready if held else 0))
+    return Peeked(queue, board(table), max(len(seen), held.ready + held.delayed if held else 0))
 
 
 def _queue_of(control: Control, about: Target) -> str:

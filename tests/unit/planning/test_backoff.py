@@ -11,6 +11,6 @@ def test_the_least_delay_doubles_up_to_the_cap(attempt, least):
 
 
 def test_luck_adds_up_to_a_quarter_and_never_exceeds_the_cap():
-    assert retry_delay(1.0, 300.0, 4, 1.0) == 10
-    assert retry_delay(1.0, 300.0, 4, 0.5) == 9
-    assert retry_delay(1.0, 9.0, 4, 1.0) == 9
+    assert retry_delay(1.0, 300.0, 4, 1.0) == 8.5
+    assert retry_delay(1.0, 300.0, 1, 0.5) == 1.125
+    assert retry_delay(1.0, 8.25, 4, 1.0) == 8.25

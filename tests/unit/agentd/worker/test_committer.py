@@ -70,7 +70,7 @@ def ticks() -> SimpleQueue[str]:
 def keeper(traffic: Traffic, done: Event, ticks: SimpleQueue[str]) -> Iterator[Committer]:
     store: Any = SimpleNamespace(traffic=traffic, events=traffic)
     control: Any = SimpleNamespace(clock=SystemClock(), store=store, broker=None)
-    consumer: Any = SimpleNamespace(ack=lambda _: None)
+    consumer: Any = SimpleNamespace(ack=lambda _: None, queues=frozenset)
     ignore: Any = lambda *_: None  # noqa: E731
     told = CommitterCallbacks(
         run=ignore, release=lambda _: done.set(), trouble=ignore, full=ignore, tick=lambda: ticks.put("tick"),

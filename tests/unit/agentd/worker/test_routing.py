@@ -72,7 +72,7 @@ def test_a_retry_goes_back_to_the_queue_it_came_from_with_its_next_attempt() -> 
     done = settle(through, message(attempt=2), outcome(failure=BOOM), NOW, 0.5)
     (again,) = done.outgoing
     assert (again.queue, again.message.id, again.message.attempt) == (through.queue, "c1", 3)
-    assert again.delay == pytest.approx(9.0), "4 s doubled once, and half of the jitter"
+    assert again.delay == pytest.approx(8.25), "4 s doubled once, and half of the jitter"
     assert done.call.status is CallStatus.RETRYING
 
 

@@ -47,7 +47,7 @@ def keeper(
     store: Store, told: SimpleQueue[list[ActiveCall]], released: SimpleQueue[list[ActiveCall]]
 ) -> Iterator[Committer]:
     control: Any = SimpleNamespace(clock=SystemClock(), store=store, broker=Broker())
-    consumer: Any = SimpleNamespace(ack=lambda _: None)
+    consumer: Any = SimpleNamespace(ack=lambda _: None, queues=frozenset)
     answers = CommitterCallbacks(
         run=told.put, release=released.put, trouble=lambda _: None, full=lambda _: None, tick=lambda: None,
         pace=lambda: 3600.0, run_step=lambda *_: False,

@@ -12,6 +12,7 @@ from flowctl.broker.base import QueueSpec
 from flowctl.broker.embedded.broker import EmbeddedBroker
 from flowctl.clock import LEAST, within
 from flowctl.errors import BrokerUnavailable
+from tests.earlier_delays import delay_in_broker
 from tests.inbox import PATIENCE, outgoing
 
 
@@ -21,8 +22,9 @@ def locked(tmp_path: Path) -> Iterator[Path]:
     path = tmp_path / "broker.db"
     broker = EmbeddedBroker(path)
     broker.declare([QueueSpec(name="q")])
-    broker.publish([outgoing("q", "ready"), outgoing("q", "due", delay=0.001)])
+    broker.publish([outgoing("q", "ready")])
     broker.close()
+    delay_in_broker(f"embedded:///{path}", outgoing("q", "due", delay=0.001))
     other = sqlite3.connect(path, isolation_level=None)
     other.execute("BEGIN IMMEDIATE")
     yield path

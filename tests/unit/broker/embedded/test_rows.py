@@ -26,8 +26,7 @@ def _in_transaction(connection: sqlite3.Connection, act: Callable[[Transaction],
 
 def _post(connection: sqlite3.Connection, count: int) -> None:
     posted = [
-        NewMessage(queue="q", message_id=str(n), properties=b"", body=b"1", delay=0.0)
-        for n in range(count)
+        NewMessage(queue="q", message_id=str(n), properties=b"", body=b"1") for n in range(count)
     ]
     _in_transaction(connection, lambda tx: rows.insert(tx, posted))
 

@@ -25,19 +25,13 @@ def test_messages_go_out_durable_and_with_their_ids() -> None:
     assert sent.headers["x-fc-plug"] == "a-b"
 
 
-def test_a_delayed_message_goes_through_its_level() -> None:
-    (item,), _ = encode_messages([outgoing("q", delay=1.0)])
-    assert (item.queue, item.exchange, item.level) == ("q", "flowctl.delay.1024ms", 1024)
-
-
 def test_what_cannot_be_written_is_told_and_the_rest_goes() -> None:
     huge, odd = message(b"x" * (MAX_BODY + 1)), message(plug="\ud800")
-    late, far, good = message(), message(), message()
+    far, good = message(), message()
     items, reasons = encode_messages(
         [
             Outgoing(queue="q", message=huge),
             Outgoing(queue="q", message=odd),
-            Outgoing(queue="q", message=late, delay=1e9),
             Outgoing(queue="q" * 256, message=far),
             Outgoing(queue="q", message=good),
         ]
@@ -46,7 +40,6 @@ def test_what_cannot_be_written_is_told_and_the_rest_goes() -> None:
     assert reasons == {
         huge.id: "too large",
         odd.id: "refused",
-        late.id: "refused",
         far.id: "refused",
     }
 

@@ -1,0 +1,287 @@
+"""Delayed messages wait in the database: they fire once and on time, and queue operations include them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import pytest
+
+from flowctl.broker.base import Broker, QueueSpec
+from flowctl.errors import PublishFailed, Refused
+from flowctl.model.flow import Socket
+from flowctl.model.ids import CallId, RunId
+from flowctl.model.messages import MOST_SENT
+from flowctl.model.reports import Confirmation
+from flowctl.model.states import CallStatus
+from flowctl.presenters import kinds
+from flowctl.services import (
+    calls,
+    networks,
+    overview,
+    queued,
+    queues,
+    renames,
+    sockets,
+    trash,
+    undo,
+)
+from flowctl.services.control import Control, LazyBroker, open_control
+from flowctl.services.timers import CancelledTimers, Dispatcher
+from flowctl.settings import load
+from flowctl.state.bulk_sql import insert_new
+from flowctl.state.drivers import Mode
+from flowctl.state.outbox import posted
+from flowctl.state.store import Store, open_store
+from schedulerd import outbox
+from schedulerd.flow_cache import FlowCache
+from tests import stores
+from tests.inbox import outgoing, until
+
+YEAR = 365 * 86400.0
+FAR = datetime(2200, 1, 1, tzinfo=UTC)
+SAVE, ROWS = "shop.store.save", "shop.parse.rows"
+
+
+@pytest.fixture
+def control(store: Store, tmp_path: Path) -> Iterator[Control]:
+    settings = load({"FLOWCTL_HOME": str(tmp_path)})
+    settings.paths.make()
+    with open_control(settings, name="test") as opened:
+        yield replace(opened, store=store).acting("cli")
+
+
+@pytest.fixture
+def save(control: Control) -> Socket:
+    stores.apply(control.store, stores.shop())
+    queues.ensure(control, queues.modelled(control))
+    return sockets.find(control, "shop/store.save")
+
+
+def send(control: Control, socket: Socket, *values: int, delay: float = 0.0) -> list[CallId]:
+    payloads = [calls.json_payload(str(value)) for value in values]
+    return calls.send(control, socket, payloads, delay=delay)
+
+
+def bodies(control: Control, queue: str, **page: int) -> list[int]:
+    return [int(message.body) for message in queues.peek(control, queue, **page)]
+
+
+def counts(control: Control, queue: str) -> tuple[int | None, int | None]:
+    row = next(row for row in queues.counted(control) if row.name == queue)
+    return row.ready, row.delayed
+
+
+def until_due(store: Store) -> None:
+    until(lambda: store.timers.seconds_left() <= 0)
+
+
+def test_due_messages_are_published_in_order_and_others_wait(
+    control: Control, broker: Broker, queue: str
+) -> None:
+    dispatcher = Dispatcher(replace(control, door=LazyBroker(lambda: broker)))
+    due = [outgoing(queue, str(number), delay=0.01) for number in range(30)]
+    control.store.timers.add([outgoing(queue, "next year", delay=YEAR), *due])
+    until_due(control.store)
+    assert dispatcher.run() == 0
+    assert broker.peek(queue) == [one.message for one in due]
+    assert YEAR - 60 < dispatcher.run() < YEAR
+    assert YEAR - 60 < dispatcher.run([queue]) < YEAR
+    assert dispatcher.run(["other.queue"]) == float("inf")
+    assert control.store.traffic.unsent(FAR, 9) == []
+
+
+def test_competing_processes_fire_each_timer_once(store: Store, state_url: str) -> None:
+    waiting = [outgoing(SAVE, delay=0.001) for _ in range(200)]
+    store.timers.add(waiting)
+    until_due(store)
+
+    def fire(_: int) -> list[str]:
+        own, fired = open_store(state_url), []
+        while own.timers.seconds_left() is not None:
+            fired += [timer.message.id for timer in own.timers.fire(7)]
+        own.close()
+        return fired
+
+    with ThreadPoolExecutor(3) as pool:
+        fired = [call_id for some in pool.map(fire, range(3)) for call_id in some]
+    assert sorted(fired) == sorted(one.message.id for one in waiting)
+    assert len(store.traffic.unsent(FAR, 999)) == 200
+
+
+def test_a_repeated_commit_does_not_set_a_fired_timer_again(store: Store) -> None:
+    again = stores.outgoing("c1", delay=0.001, attempt=2)
+    retry = stores.finished("c1", again, result=None, status=CallStatus.RETRYING)
+    assert store.traffic.commit([retry]) == {"c1"}
+    assert store.traffic.unsent(FAR, 9) == []
+    until_due(store)
+    assert [timer.message for timer in store.timers.fire(9)] == [again.message]
+    assert store.traffic.commit([retry]) == {"c1"}
+    assert store.timers.seconds_left() is None
+
+
+def test_messages_for_a_full_queue_stay_visible_and_hold_up_no_others(control: Control) -> None:
+    control.broker.declare([QueueSpec(name="n.full", max_length=1), QueueSpec(name="n.free")])
+    waiting = [outgoing("n.full", str(number), delay=0.001) for number in range(3)]
+    control.store.timers.add(waiting)
+    until_due(control.store)
+    dispatcher = Dispatcher(control)
+    dispatcher.run()
+    assert bodies(control, "n.full") == [0, 1, 2]
+    assert control.store.timers.counts(["n.full"]) == {"n.full": 2}
+    assert 0 < dispatcher.run() <= 0.5
+    control.store.timers.add([outgoing("n.free", delay=0.001)])
+    until(lambda: dispatcher.run() >= 0 and control.broker.peek("n.free"))
+    control.broker.purge("n.full")
+    until(lambda: dispatcher.run() >= 0 and control.broker.peek("n.full"))
+    assert bodies(control, "n.full") == [1, 2]
+
+
+def test_delayed_messages_are_counted_and_listed_after_ready_ones(
+    control: Control, save: Socket
+) -> None:
+    (last,) = send(control, save, 5, delay=YEAR)
+    send(control, save, 3, 4, delay=600)
+    send(control, save, 1, 2)
+    assert counts(control, SAVE) == (2, 3)
+    assert (overview.overview(control).ready, overview.overview(control).delayed) == (5, 3)
+    assert kinds.sheet(control, "queue", SAVE).document["delayed"] == 3
+    assert [bodies(control, SAVE, limit=2, offset=at) for at in range(6)] == [
+        [1, 2], [2, 3], [3, 4], [4, 5], [5], [],
+    ]  # fmt: skip
+    listed = [message for page in queues.browse(control, SAVE) for message in page]
+    assert [message.delayed_until is not None for message in listed] == [False] * 2 + [True] * 3
+    left = listed[-1].delayed_until - control.clock.now()
+    assert timedelta(seconds=YEAR - 60) < left <= timedelta(seconds=YEAR)
+    found = queued.find(control, last)
+    assert (found.call.status, found.call.socket, found.given.body) == (
+        "queued",
+        "store.save",
+        b"5",
+    )
+    assert "delayed until" in found.waits
+
+
+def test_a_message_that_no_broker_takes_is_refused_when_it_is_sent(
+    control: Control, save: Socket
+) -> None:
+    payloads = [calls.json_payload("1"), calls.bytes_payload(b"x" * 4 * MOST_SENT + b"x")]
+    with pytest.raises(PublishFailed, match="too large"):
+        calls.send(control, save, payloads, delay=60)
+    assert counts(control, SAVE) == (0, 0)
+
+
+def test_purged_timers_do_not_fire_until_the_purge_is_undone(
+    control: Control, save: Socket
+) -> None:
+    (soon,) = send(control, save, 1, delay=0.001)
+    send(control, save, 2, delay=600)
+    due_times = [message.delayed_until for message in queues.peek(control, SAVE)]
+    assert queues.purge(control, SAVE) == 2
+    assert control.store.timers.seconds_left() is None
+    assert counts(control, SAVE) == (0, 0)
+    assert [row.held for row in trash.listed(control)] == [2]
+    assert queued.find(control, soon).call.status == "cancelled"
+    undo.take_back(control, undo.due(control).entries)
+    assert [message.delayed_until for message in queues.peek(control, SAVE)] == due_times
+    assert trash.listed(control) == []
+    until_due(control.store)
+    Dispatcher(control).run()
+    assert counts(control, SAVE) == (1, 1)
+
+
+def test_timers_are_removed_singly_for_good_and_with_their_trash(
+    control: Control, save: Socket
+) -> None:
+    one, two, *_ = send(control, save, 1, 2, 3, 4, delay=600)
+    assert queues.remove(control, SAVE, [one]) == 1
+    assert queues.remove(control, SAVE, [two], for_good=True) == 1
+    assert bodies(control, SAVE) == [3, 4]
+    assert queues.purge(control, SAVE, for_good=True) == 2
+    assert control.store.timers.find(one) is not None
+    trash.empty(control)
+    assert control.store.dump()["timer"] == []
+
+
+def test_moved_timers_keep_their_time_and_the_move_can_be_undone(
+    control: Control, save: Socket
+) -> None:
+    send(control, save, 1)
+    send(control, save, 2, 3, delay=600)
+    assert queues.move(control, SAVE, ROWS, [], limit=2) == 2
+    assert (counts(control, SAVE), counts(control, ROWS)) == ((0, 1), (1, 1))
+    undo.take_back(control, undo.due(control).entries)
+    assert (bodies(control, SAVE), counts(control, ROWS)) == ([1, 2, 3], (0, 0))
+
+
+def test_timers_follow_a_renaming_and_keep_a_network_from_being_deleted(
+    control: Control, save: Socket
+) -> None:
+    send(control, save, 1, delay=YEAR)
+    control.store.renaming.processor("shop", "store", "keep")
+    assert renames.follow(control) == 1
+    assert counts(control, "shop.keep.save") == (0, 1)
+    with pytest.raises(Refused, match="1 message waits"):
+        networks.delete(control, "shop")
+    networks.delete(control, "shop", purge=True)
+    assert control.store.timers.seconds_left() is None
+
+
+def test_cancelled_timers_are_due_once_all_workers_know_of_the_cancellation(
+    control: Control,
+) -> None:
+    store = control.store
+    store.timers.add(
+        [
+            stores.outgoing("single", delay=YEAR, run_id="kept"),
+            stores.outgoing("sibling", delay=YEAR, run_id="kept"),
+            stores.outgoing("member", delay=YEAR, run_id="ended"),
+        ]
+    )
+
+    def confirm(position: int) -> None:
+        worker = Confirmation(network="shop", deployment="d", worker="w", pid=1, position=position)
+        store.traffic.confirm(worker, 600)
+
+    confirm(0)
+    store.traffic.cancel(CallId("single"))
+    store.traffic.cancel_run(RunId("ended"))
+    cancelled = CancelledTimers(control)
+    assert cancelled.run(store.revision()) == 0
+    confirm(store.traffic.last_cancellation())
+    assert cancelled.run(store.revision()) == 2
+    assert {timer.message.id for timer in store.timers.fire(9)} == {"single", "member"}
+
+
+def test_a_cancellation_by_one_team_leaves_the_timers_of_another(store: Store) -> None:
+    store.timers.add([stores.outgoing("c1", SAVE, YEAR), stores.outgoing("c1", "mail.a.b", YEAR)])
+    assert store.timers.expedite(["mail:call/c1"]) == 1
+    assert [timer.queue for timer in store.timers.fire(9)] == ["mail.a.b"]
+    assert store.limited(["mail"]).timers.find("c1") is None
+    assert store.limited(["mail"]).timers.counts([SAVE]) == {}
+
+
+def test_a_dump_keeps_due_times(store: Store, tmp_path: Path) -> None:
+    store.timers.add([stores.outgoing("c1", delay=YEAR)])
+    written: list[bytes] = []
+    store.dumps.dump(written.append)
+    other = open_store(f"sqlite:///{tmp_path / 'other.db'}")
+    other.dumps.load(iter(b"".join(written).decode().splitlines()), "dump")
+    assert other.timers.find("c1") == store.timers.find("c1")
+    assert other.timers.counts([SAVE]) == {SAVE: 1}
+    other.close()
+
+
+def test_a_delay_that_an_earlier_release_left_in_the_outbox_becomes_a_timer(
+    control: Control, save: Socket
+) -> None:
+    database = control.store.timers.database
+    rows = posted(database, [("c1", stores.outgoing("c1", delay=600.0))])
+    database.run(lambda: insert_new(database, "outbox", *rows), Mode.WRITE)
+    outbox.sweep(control, FlowCache(control), FAR, 0.0)
+    assert counts(control, SAVE) == (0, 1)
+    assert control.store.traffic.unsent(FAR, 9) == []
+    assert 540 < control.store.timers.seconds_left() <= 600
