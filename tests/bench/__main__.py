@@ -1,7 +1,7 @@
 """`make bench`: the figures that flowctl is held to, each beside something run in the same minute.
 
-    python -m tests.bench [PART...] [--json FILE]     measure; tables on stdout, progress on stderr
-    python -m tests.bench report FILE                 write docs/speed.md and README.md from it
+    make bench [BENCH=PART...] [JSON=FILE]     measure; tables on stdout, progress on stderr
+    make figures                               write docs/speed.md and README.md from the record
 
 Machines differ and some are noisy: only ratios and the orders of size say something. Ends with 1
 where something could not be measured; what was, is shown all the same.
@@ -15,6 +15,7 @@ import signal
 import sys
 from pathlib import Path
 
+import flowctl
 from tests.bench.figures import Notes
 from tests.bench.options import Options
 from tests.bench.parts import PARTS
@@ -84,6 +85,9 @@ def _measure(given: argparse.Namespace) -> int:
     unknown = [name for name in names if name not in PARTS]
     if unknown:
         print(f"no such part: {', '.join(unknown)}; there are {', '.join(PARTS)}", file=sys.stderr)
+        return 2
+    if not Path(flowctl.__file__).is_relative_to(sys.prefix):
+        print("flowctl is imported from a checkout; run: make bench", file=sys.stderr)
         return 2
     options = Options(
         given.seconds, given.rounds, given.calls, given.backlog, given.unused, given.endurance

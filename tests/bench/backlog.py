@@ -19,11 +19,12 @@ import psutil
 from flowctl.model.ids import CallId, RunId, new_id
 from flowctl.model.messages import Message, Outgoing
 from flowctl.services.control import Control
+from tests.bench.cluster import Cluster
 from tests.bench.figures import Notes
 from tests.bench.names import EMBEDDED, OURS
 from tests.bench.options import Options
 from tests.bench.race.marks import WARM, Marks, rate
-from tests.cluster import Cluster, until
+from tests.cluster import until
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 

@@ -10,9 +10,10 @@ from functools import partial
 from pathlib import Path
 
 from flowctl import Flow
+from tests.bench.cluster import Cluster
 from tests.bench.figures import Notes
 from tests.bench.options import Options
-from tests.cluster import Cluster, until
+from tests.cluster import until
 from tests.servers.podman import Podman
 
 TURNS = 20

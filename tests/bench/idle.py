@@ -10,10 +10,11 @@ from pathlib import Path
 
 import psutil
 
+from tests.bench.cluster import Cluster
 from tests.bench.figures import Notes
 from tests.bench.names import EMBEDDED, OURS
 from tests.bench.options import Options
-from tests.cluster import Cluster, until
+from tests.cluster import until
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 

@@ -9,6 +9,7 @@ import sys
 import time
 from pathlib import Path
 
+from tests.bench.cluster import FLOWCTL
 from tests.bench.figures import Notes
 from tests.bench.idle import RECIPE
 from tests.bench.options import Options
@@ -20,19 +21,20 @@ PATIENCE = 120.0
 
 def measure(home: Path, notes: Notes, _options: Options) -> None:
     """Measure commands against bare Python, then `up` to the first call."""
-    notes.take("commands", lambda: commands(home / "commands"))
+    notes.take("commands", lambda: commands(home))
     notes.take("from up to the first result, s", lambda: first_result(home))
 
 
 def commands(home: Path) -> dict[str, float]:
     """Interleave the commands, so that noise hits all of them alike; the quickest of each counts."""
-    _run(home, "db", "migrate")
+    (home / "recipe.yaml").write_text(RECIPE)  # an empty listing would draw no table
+    _run(home, "apply", str(home / "recipe.yaml"), "-y")
     ways = {
         "bare Python, ms": [sys.executable, "-c", "pass"],
-        "ls": [*_flowctl(), "ls", "processors"],
-        "--help": [*_flowctl(), "--help"],
-        "version": [*_flowctl(), "version"],
-        "completion": _flowctl(),
+        "ls": [FLOWCTL, "ls", "processors"],
+        "--help": [FLOWCTL, "--help"],
+        "version": [FLOWCTL, "version"],
+        "completion": [FLOWCTL],
     }
     completing = {
         "_FLOWCTL_COMPLETE": "complete_bash",
@@ -70,15 +72,11 @@ def first_result(home: Path) -> float:
 
 def _run(home: Path, *words: str) -> str:
     done = subprocess.run(
-        [*_flowctl(), *words],
+        [FLOWCTL, *words],
         env=_env(home), capture_output=True, text=True, timeout=PATIENCE, check=False,
     )  # fmt: skip
     assert done.returncode == 0, f"flowctl {' '.join(words)}: {done.stderr}"
     return done.stdout
-
-
-def _flowctl() -> list[str]:
-    return [str(Path(sys.executable).with_name("flowctl"))]
 
 
 def _env(home: Path) -> dict[str, str]:

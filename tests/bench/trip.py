@@ -13,11 +13,11 @@ from flowctl.model.timing import CallTimes
 from flowctl.services import calls, sockets
 from flowctl.services.control import Control
 from flowctl.services.replies import Requester
+from tests.bench.cluster import Cluster
 from tests.bench.figures import Notes
 from tests.bench.idle import family, started
 from tests.bench.names import EMBEDDED, OURS
 from tests.bench.options import Options
-from tests.cluster import Cluster
 
 WARM, TRIPS = 50, 400
 SERVERS = {"beam.smp": "RabbitMQ", "postgres": "Postgres"}

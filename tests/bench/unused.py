@@ -18,11 +18,12 @@ from agentd.deployment_status import IDLE
 from flowctl.services import calls, sockets
 from flowctl.services.control import Control
 from flowctl.services.replies import Requester
+from tests.bench.cluster import Cluster
 from tests.bench.figures import Notes
 from tests.bench.idle import SECONDS, SETTLED, family
 from tests.bench.names import EMBEDDED, OURS
 from tests.bench.options import Options
-from tests.cluster import Cluster, until
+from tests.cluster import until
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+from tests.bench.cluster import SHORT_CLAIM, Cluster
 from tests.bench.figures import Found, Notes, say
 from tests.bench.names import (
     BARE_DRAMATIQ,
@@ -34,7 +35,6 @@ from tests.bench.options import Options
 from tests.bench.race.flow import WORKERS, FlowSystem
 from tests.bench.race.marks import Marks, Nap, idle, makespan
 from tests.bench.race.peers import OFFLINE, PACKAGES, MemoryPeer, Peer, python
-from tests.cluster import Cluster
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 from tests.servers.redis import RedisServer
@@ -121,9 +121,11 @@ def laid_out(home: Path, notes: Notes, seconds: float, programs: Sequence[str]) 
 
 def _flowctl(stack: ExitStack, home: Path, urls: dict[str, str]) -> FlowSystem:
     home.mkdir()
-    cluster = Cluster(home, agents=WORKERS, cpus=32, env={"FLOWCTL_NETWORK": "race"}, **urls)
+    env = {"FLOWCTL_NETWORK": "race", **SHORT_CLAIM}
+    cluster = Cluster(home, agents=WORKERS, cpus=32, env=env, **urls)
     stack.callback(cluster.stop)
     control = stack.enter_context(cluster.start().control())
+    stack.enter_context(cluster.history())
     made = FlowSystem(cluster, control, Marks(home / "marks"))
     made.apply()
     return made

@@ -17,9 +17,10 @@ from flowctl.model.ids import CallId, RunId, new_id
 from flowctl.model.messages import Message, Outgoing
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
+from tests.bench.cluster import Cluster
 from tests.bench.race import bare
 from tests.bench.race.marks import WIDE, Marks, Nap, flows, joined, rate
-from tests.cluster import Cluster, until
+from tests.cluster import until
 
 NETWORK = "race"
 WORKERS = 4
@@ -249,7 +250,8 @@ class FlowSystem:
 
     def settled(self) -> None:
         """Wait until every call that ran is on record and nothing is left to be sent."""
-        running = CallFilter(status=(CallStatus.RUNNING, CallStatus.RECEIVED), limit=1)
+        unfinished = (CallStatus.RUNNING, CallStatus.RECEIVED)
+        running = CallFilter(network=NETWORK, status=unfinished, limit=1)
         until(lambda: self.control.store.traffic.calls(running)[1] == 0, "calls are on record")
 
     def _is_up(self) -> bool:
