@@ -52,11 +52,12 @@ def _page(session: Session, found: Overview, now: datetime) -> str:
         if found.leader
         else "no leader"
     )
+    delayed = f" ({found.delayed:,} delayed)" if found.delayed else ""
     lines = [
         f"scheduler  {leader}",
         f"agents     {_agents(found)}",
         f"workers    {found.workers:,}",
-        f"queues     {_count(found.ready)} waiting, {_dead(found.dead)}",
+        f"queues     {_count(found.ready)} waiting{delayed}, {_dead(found.dead)}",
         f"calls      {found.failed:,} failed on record",
     ]
     parts = ["\n".join(lines) + "\n"]

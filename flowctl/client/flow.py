@@ -7,6 +7,7 @@ from os import PathLike
 from types import MappingProxyType, TracebackType
 from typing import Self
 
+from flowctl.client.durations import Duration, timeout_seconds
 from flowctl.client.handles import Handle
 from flowctl.client.local import LocalRun, run_local
 from flowctl.client.patterns import Pattern
@@ -126,7 +127,7 @@ class Flow:
         recipe: str | PathLike[str] | NetworkSpec | type,
         *,
         wait: bool = False,
-        timeout: float = 0.0,
+        timeout: Duration = 0.0,
         comment: str = "",
     ) -> bool:
         """Apply recipes, and return whether anything changed.
@@ -146,6 +147,7 @@ class Flow:
         found = _read(recipe)
         for parsed in found:
             self._refuse_other(parsed)
+        timeout = timeout_seconds(timeout)
         with within(timeout or None):
             since = health.before(control) if wait else health.NOTHING_BEFORE
             changed = [_apply(control, parsed) for parsed in found]
@@ -160,7 +162,7 @@ class Flow:
         recipe: str | PathLike[str] | NetworkSpec | type,
         inputs: Mapping[str, Iterable[object]] = MappingProxyType({}),
         *,
-        timeout: float = 0.0,
+        timeout: Duration = 0.0,
     ) -> LocalRun:
         """Run a recipe in one process, without daemons, until no calls are left; return the results.
 
@@ -198,7 +200,7 @@ class Flow:
         found = _read(recipe)
         if len(found) != 1:
             raise InvalidInput(f"{recipe} contains {len(found)} recipes", remedy="name one of them")
-        return run_local(found[0], inputs, timeout)
+        return run_local(found[0], inputs, timeout_seconds(timeout))
 
     def _refuse_other(self, recipe: Recipe) -> None:
         mine = self._session.settings.network

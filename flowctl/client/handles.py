@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
+from flowctl.client.durations import Duration, timeout_seconds
 from flowctl.client.session import ClientSession
 from flowctl.client.values import value_of
 from flowctl.errors import NotFound, TimedOut
@@ -67,7 +68,7 @@ class Handle:
     def __hash__(self) -> int:
         return hash(self._pending.ids)
 
-    def result(self, timeout: float | None = None) -> Any:
+    def result(self, timeout: Duration | None = None) -> Any:
         """Wait for the result of the function, without a limit unless `timeout` is given.
 
         Raises:
@@ -75,6 +76,7 @@ class Handle:
             TimedOut: the call did not end in time. It continues, so this can be called again.
             Refused: its processor does not record results.
         """
+        timeout = timeout_seconds(timeout)
         if self.is_known:
             return self._value()
         self._refuse_unrecorded()
@@ -84,7 +86,7 @@ class Handle:
             raise self._late(timeout) from error
         return self._value()
 
-    async def aresult(self, timeout: float | None = None) -> Any:
+    async def aresult(self, timeout: Duration | None = None) -> Any:
         """Return the same as `result`, without blocking the event loop. It can be cancelled.
 
         Raises:
@@ -92,6 +94,7 @@ class Handle:
             TimedOut: the call did not end in time.
             Refused: its processor does not record results.
         """
+        timeout = timeout_seconds(timeout)
         if self.is_known:
             return self._value()
         if not self._pending.expects_reply:

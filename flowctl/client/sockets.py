@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
+from flowctl.client.durations import Duration, delay_seconds, timeout_seconds
 from flowctl.client.handles import Handle
 from flowctl.client.patterns import Pattern, PatternPart, bound
 from flowctl.client.session import ClientSession
@@ -52,7 +53,7 @@ class Socket(PatternPart):
         value: object = None,
         /,
         *,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
         key: str = "",
         **named: object,
     ) -> Any:
@@ -65,6 +66,7 @@ class Socket(PatternPart):
             NotFound: the socket does not exist.
             InvalidInput: the value cannot be converted to JSON.
         """
+        timeout = timeout_seconds(timeout)
         with within(timeout):
             return self._send_awaited(value, named, key, may_block=True).result(timeout)
 
@@ -73,7 +75,7 @@ class Socket(PatternPart):
         value: object = None,
         /,
         *,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
         key: str = "",
         **named: object,
     ) -> Any:
@@ -83,6 +85,7 @@ class Socket(PatternPart):
             CallFailed: the function raised.
             TimedOut: it did not end in time. It continues.
         """
+        timeout = timeout_seconds(timeout)
         with within(timeout):
             handle = await asyncio.to_thread(self._send_awaited, value, named, key)
             return await handle.aresult(timeout)
@@ -96,12 +99,12 @@ class Socket(PatternPart):
         return Handle(self._session, pending, record)
 
     def send(
-        self, value: object = None, /, *, key: str = "", delay: float = 0.0, **named: object
+        self, value: object = None, /, *, key: str = "", delay: Duration = 0.0, **named: object
     ) -> Handle:
         """Send a value without waiting for the result. The call is durable when this returns.
 
-        Sends with the same `key` run once. `delay` is the number of seconds before a worker can receive
-        the call. Keyword arguments that are all that the function needs make one call. Otherwise each
+        Sends with the same `key` run once. `delay` holds the call back: seconds, a `timedelta`, or the
+        `datetime` of its start. Keyword arguments that are all that the function needs make one call. Otherwise each
         waits for the missing ones in the join of the socket. (Arguments named timeout, key or delay
         cannot be given by keyword.)
 
@@ -115,13 +118,13 @@ class Socket(PatternPart):
         return Handle(self._session, pending_of(record, ids), record)
 
     async def asend(
-        self, value: object = None, /, *, key: str = "", delay: float = 0.0, **named: object
+        self, value: object = None, /, *, key: str = "", delay: Duration = 0.0, **named: object
     ) -> Handle:
         """Return the same as `send`, without blocking the event loop."""
         return await asyncio.to_thread(self.send, value, key=key, delay=delay, **named)
 
     def send_many(
-        self, values: Iterable[object], *, key: str = "", delay: float = 0.0
+        self, values: Iterable[object], *, key: str = "", delay: Duration = 0.0
     ) -> list[Handle]:
         """Send several values, each as a separate call. All are durable when this returns.
 
@@ -150,11 +153,11 @@ class Socket(PatternPart):
         return self._session.socket(self._name, is_awaited=is_awaited)
 
     def _publish(
-        self, record: Record, payloads: Sequence[Payload], *, key: str, delay: float
+        self, record: Record, payloads: Sequence[Payload], *, key: str, delay: Duration
     ) -> list[CallId]:
-        if delay < 0:
-            raise InvalidInput(f"the delay must not be negative, got {delay:g} s")
-        return calls.send(self._session.control, record, payloads, key=key, delay=delay)
+        return calls.send(
+            self._session.control, record, payloads, key=key, delay=delay_seconds(delay)
+        )
 
 
 def _payloads(value: object, named: dict[str, object]) -> list[Payload]:

@@ -81,10 +81,12 @@ class Message(Struct, frozen=True, kw_only=True):
     """The call that this one repeats."""
     extra: dict[str, str] = {}
     """String headers of other programs, unchanged."""
+    delayed_until: datetime | None = None
+    """Only in listings of a queue: the due time of a delayed message."""
 
 
 class Outgoing(Struct, frozen=True, kw_only=True):
-    """A message to publish to a queue after `delay` seconds."""
+    """A message to publish to a queue; with a `delay` in seconds it becomes a `Timer` first."""
 
     queue: str
     message: Message
@@ -93,3 +95,18 @@ class Outgoing(Struct, frozen=True, kw_only=True):
     def repeated(self) -> Outgoing:
         """Return it flagged as a repeat: its receiver first checks whether the call was done."""
         return structs.replace(self, message=structs.replace(self.message, again=True))
+
+
+class Timer(Struct, frozen=True):
+    """A message that waits in the database until it is due."""
+
+    queue: str
+    message: Message
+    due_at: datetime
+    place: int = 0
+    """The order among messages that were sent together."""
+
+    @property
+    def outgoing(self) -> Outgoing:
+        """The message to publish when it is due."""
+        return Outgoing(queue=self.queue, message=self.message)

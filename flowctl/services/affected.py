@@ -13,7 +13,7 @@ from flowctl.model.states import CallStatus
 from flowctl.model.summaries import AffectedWork
 from flowctl.recipe.diff import Change, Changes
 from flowctl.recipe.renames import renames
-from flowctl.services import queues
+from flowctl.services import queue_contents, queues
 from flowctl.services.control import Control
 
 
@@ -96,6 +96,6 @@ def _waiting(control: Control, network: str) -> dict[str, int]:
             owners[plug.queue] = plug.spec.target.partition(".")[0]
     found = defaultdict[str, int](int)
     with suppress(BrokerUnavailable):
-        for queue, depth in control.broker.depth(owners).items():
-            found[owners[queue]] += depth.ready
+        for queue, depth in queue_contents.depths(control, owners).items():
+            found[owners[queue]] += depth.ready + depth.delayed
     return found

@@ -12,6 +12,7 @@ from datetime import datetime
 from flowctl.model.calls import Event
 from flowctl.model.naming import dead_queue, is_trash, parked_queue
 from flowctl.model.summaries import QueueRow
+from flowctl.services import queue_contents
 from flowctl.services.control import Control
 
 LEFT = "left"
@@ -68,8 +69,8 @@ def remember(control: Control, before: datetime, network: str = "") -> None:
         for row in _of(event):
             latest[row.name] = max(event.at, latest.get(row.name, event.at))
     old = [name for name, at in latest.items() if at < before]
-    depths = control.broker.depth(old) if old else {}
-    record(control, [name for name, depth in depths.items() if depth.ready or depth.unacked])
+    depths = queue_contents.depths(control, old) if old else {}
+    record(control, [name for name, depth in depths.items() if depth.total])
 
 
 def _networks(control: Control) -> list[str]:

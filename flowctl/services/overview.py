@@ -37,6 +37,8 @@ class Overview(Struct, frozen=True, kw_only=True):
     workers: int
     ready: int | None
     """Waiting messages in queues of sockets and plugs; None if the broker does not respond."""
+    delayed: int | None = None
+    """Those of them that wait for a delay or a retry."""
     dead: int | None
     failed: int
     """Calls on record that failed."""
@@ -74,6 +76,7 @@ def overview(control: Control, network: str = "") -> Overview:
         processors=processors,
         workers=len(workers),
         ready=None if rows is None else sum(row.held for row in rows) - dead,
+        delayed=None if rows is None else sum(row.delayed or 0 for row in rows),
         dead=None if rows is None else dead,
         failed=failed,
         problems=tuple(map(harmless, problems)),  # errors of users' code are in them

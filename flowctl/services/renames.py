@@ -15,7 +15,7 @@ from flowctl.failpoints import reach
 from flowctl.model.calls import Call, Event
 from flowctl.model.ids import CallId
 from flowctl.model.naming import parked_queue
-from flowctl.services import queues
+from flowctl.services import queue_contents, queues
 from flowctl.services.control import Control
 
 ACTION = "renaming"
@@ -51,7 +51,7 @@ def follow(control: Control) -> int:
     for name in [parked_queue(network.name) for network in flows.networks()]:
         present[name] = QueueSpec(name=name)
     former = _former(renamings, present)
-    depths = control.broker.depth(former)
+    depths = queue_contents.depths(control, former)
     moved = 0
     for old, depth in depths.items():
         name, at = former[old]
@@ -169,9 +169,9 @@ def _former(renamings: Sequence[Event], present: Iterable[str]) -> dict[str, tup
 
 def _move(control: Control, old: str, new: QueueSpec, depth: Depth, *, is_settled: bool) -> int:
     reach("plug.renamed")
-    if depth.ready:
+    if depth.ready or depth.delayed:
         queues.declare(control, [new])
-        return control.broker.move(old, new.name)
+        return queue_contents.move(control, old, new.name)
     if not depth.unacked and is_settled:
         control.broker.delete(old)
     return 0

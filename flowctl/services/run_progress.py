@@ -15,7 +15,7 @@ from flowctl.model.canvas import COMPLETE
 from flowctl.model.flow import Plug, Track
 from flowctl.model.naming import socket_queue, target_place
 from flowctl.model.states import TERMINAL
-from flowctl.services import calls, queued, queues, renames
+from flowctl.services import calls, queued, renames
 from flowctl.services.control import Control
 from flowctl.services.waiting import ConditionState
 
@@ -59,7 +59,10 @@ def _missing_calls(found: Sequence[Call]) -> int:
 def _may_be_queued(control: Control, found: Sequence[Call], names: set[str]) -> bool:
     """Return whether outputs of these calls are in the outbox, or the queues contain any message."""
     owners = set(control.store.traffic.unsent_owners(names).values())
-    return any(call.id in owners for call in found) or bool(queues.waiting(control, names))
+    if any(call.id in owners for call in found):
+        return True
+    # Not timers: a call that waits for a retry has a record.
+    return any(depth.total for depth in control.broker.depth(names).values())
 
 
 def _next_queues(control: Control, found: Sequence[Call]) -> set[str]:

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import datetime
 
-from flowctl.broker.base import QueueSpec
+from flowctl.broker.base import Depth, QueueSpec
 from flowctl.errors import BrokerUnavailable, Conflict, NotFound
 from flowctl.failpoints import reach
 from flowctl.formatting import plural
@@ -19,7 +19,7 @@ from flowctl.model.ids import new_id
 from flowctl.model.journal import Entry, Shift, Trash
 from flowctl.model.naming import TRASH
 from flowctl.model.summaries import QueueRow
-from flowctl.services import change_log
+from flowctl.services import change_log, queue_contents
 from flowctl.services.bulk_move import LogLine, ignore_progress, move_all
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
@@ -44,7 +44,7 @@ def throw(
     if ids is None:
         count = move_all(control, queue, target, told)
     else:
-        count = control.broker.move(queue, target, ids=ids)
+        count = queue_contents.move(control, queue, target, ids=ids)
     reach("trash.moved")
     if not count:
         _forget(control, target)
@@ -78,6 +78,8 @@ def bring_back(control: Control, entry: Entry, shift: Shift) -> int:
 
 
 def _forget(control: Control, queue: str) -> None:
+    if control.store.timers.counts([queue]):
+        return
     if control.broker.delete(queue, if_empty=True) or not control.broker.depth([queue]):
         control.store.journal.forget_trash([queue])
 
@@ -87,15 +89,16 @@ def listed(control: Control, network: str = "") -> list[QueueRow]:
     found = control.store.journal.trash()
     chosen = scope(control, network)
     found = [trash for trash in found if not chosen or trash.origin.startswith(f"{chosen}.")]
-    depths = control.broker.depth([trash.queue for trash in found])
+    depths = queue_contents.depths(control, [trash.queue for trash in found])
     return [
         QueueRow(
             trash.queue,
             trash.origin.partition(".")[0],
             "trash",
             trash.origin,
-            depth.ready if (depth := depths.get(trash.queue)) else 0,
-            depth.unacked if depth else 0,
+            (depth := depths.get(trash.queue, Depth())).ready,
+            depth.unacked,
+            delayed=depth.delayed,
         )
         for trash in found
     ]
@@ -116,7 +119,7 @@ def expire(control: Control, before: datetime | None) -> int:
     if not names:
         return 0
     try:
-        control.broker.delete_all(names)
+        queue_contents.delete_all(control, names)
     except BrokerUnavailable:
         return 0  # those that are gone are forgotten the next time
     control.store.journal.forget_trash(names)

@@ -27,7 +27,16 @@ from flowctl.recipe.diff import Changes, diff, refuse_stale, revert
 from flowctl.recipe.draft_edits import with_new_names
 from flowctl.recipe.new_names import in_turn
 from flowctl.recipe.renames import renames as renames_in
-from flowctl.services import affected, change_log, queues, recipes, renames, renaming, trash
+from flowctl.services import (
+    affected,
+    change_log,
+    queue_contents,
+    queues,
+    recipes,
+    renames,
+    renaming,
+    trash,
+)
 from flowctl.services.control import Control
 from flowctl.services.networks import refuse_while_waiting
 
@@ -202,7 +211,7 @@ def _move_back(control: Control, entry: Entry, shift: Shift) -> int:
         )
     queues.ensure(control, [shift.source])
     moved = [id_ for id_ in shift.ids if id_ in found]
-    return control.broker.move(shift.target, shift.source, ids=moved) if moved else 0
+    return queue_contents.move(control, shift.target, shift.source, ids=moved) if moved else 0
 
 
 def _agent(control: Control, entry: Entry, *, again: bool) -> None:

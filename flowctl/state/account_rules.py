@@ -235,6 +235,17 @@ RULES: dict[str, Rule] = {
         },
         payloads=("outgoing",),
     ),
+    # People only add timers: the scheduler moves and deletes them on request, as the messages of queues.
+    "timer": Rule(
+        _begins("queue"),
+        {
+            "send": "INSERT",
+            "administer everywhere": "UPDATE, DELETE",
+            "agent": _ALL,
+            "scheduler": _ALL,
+        },
+        payloads=("message",),
+    ),
     "claim": Rule(
         _begins("queue"),
         {"send": "DELETE", "develop": "DELETE", "agent": _ALL, "scheduler": "DELETE"},

@@ -30,7 +30,8 @@ from flowctl.state.traffic_tables import OutboxRow
 
 _PAGE = 1000
 """Rows that are read and written together."""
-_LARGE_PAGE, _LARGE = 50, frozenset({"result", "outbox", "claim", "slot", "firing", "canvas_slot"})
+_LARGE_PAGE = 50
+_LARGE = frozenset({"result", "outbox", "timer", "claim", "slot", "firing", "canvas_slot"})
 """The same for tables with payloads, of which each may have megabytes."""
 _MOST_WRITTEN = 16 * 1024 * 1024
 """Approximate bytes that are written together."""

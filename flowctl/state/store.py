@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from flowctl.state.scheduling import Scheduling
     from flowctl.state.schema import Schema
     from flowctl.state.secret import Secrets
+    from flowctl.state.timers import Timers
     from flowctl.state.tokens import Tokens
     from flowctl.state.traffic import Traffic
 
@@ -102,6 +103,8 @@ class Store:
     """Hosts, agents, deployments, workers."""
     traffic: Traffic = _repository("traffic", "Traffic")
     """Calls, results, outbox, claims, joins."""
+    timers: Timers = _repository("timers", "Timers")
+    """Messages that wait for a delay or a retry."""
     events: Events = _repository("events", "Events")
     """Recorded events."""
     call_totals: CallTotals = _repository("call_totals", "CallTotals")

@@ -1,9 +1,8 @@
 """Names and arguments of queues in RabbitMQ, delays, and translation of its errors. Pure.
 
-Every queue is a durable quorum queue, reached through the default exchange. Delayed messages wait
-in one queue per delay level (`flowctl.delay.<ms>ms`) and then pass `flowctl.due`, to which every
-queue is bound under its own name. If the target was deleted meanwhile, they go to `flowctl.lost`,
-so that they never block the messages behind them.
+Every queue is a durable quorum queue, reached through the default exchange. Messages that earlier releases
+delayed wait in one queue per delay level (`flowctl.delay.<ms>ms`) and then pass `flowctl.due`, to which every
+queue is bound under its own name. If the target was deleted meanwhile, they go to `flowctl.lost`.
 
 The default exchange reaches every queue. So the accounts of people publish to the exchanges
 `flowctl.network.NAME`, to which only the queues of that network are bound. Topic permissions would not be
@@ -76,16 +75,6 @@ def queue_arguments(spec: QueueSpec) -> dict[str, Any]:
             "x-dead-letter-routing-key": spec.dead_letter,
         }
     return arguments
-
-
-def level_arguments(level: int) -> dict[str, Any]:
-    """Return the arguments of the queue for a delay of `level` milliseconds."""
-    return _SAFE_DEAD_LETTERS | {
-        "x-queue-type": "quorum",
-        "x-delivery-limit": _DELIVERY_LIMIT,
-        "x-message-ttl": level,
-        "x-dead-letter-exchange": DUE,
-    }
 
 
 def network_exchange(queue: str) -> str:
@@ -216,9 +205,15 @@ def word(server: Mapping[str, Any], key: str) -> str:
 
 def expired_from(headers: Mapping[str, Any]) -> str:
     """Return the queue in which a message expired, or nothing; delay queues do not count."""
-    queue = headers.get("x-first-death-queue")
-    expired = headers.get("x-first-death-reason") == "expired"
-    return queue if expired and isinstance(queue, str) and not queue.startswith(DELAY) else ""
+    deaths = headers.get("x-death")
+    first = {key: headers.get(f"x-first-death-{key}") for key in ("queue", "reason")}
+    # The first of a message that an earlier release delayed is in its delay queue.
+    for death in (first, *(deaths if isinstance(deaths, list) else ())):
+        is_expiry = isinstance(death, Mapping) and death.get("reason") == "expired"
+        queue = death.get("queue") if is_expiry else None
+        if isinstance(queue, str) and not queue.startswith(DELAY):
+            return queue
+    return ""
 
 
 def _value(text: str) -> str:

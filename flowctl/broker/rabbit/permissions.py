@@ -27,7 +27,7 @@ _DEFAULT = r"amq\.default$"
 _OWN = (rf"{_ANY}\.", r"flowctl\.")
 """The beginnings of all names that flowctl gives."""
 _DELAYS = (rf"{re.escape(DUE)}$", rf"{re.escape(LOST)}$", re.escape(DELAY))
-"""What each sender declares at its first delayed message."""
+"""What workers of earlier releases declare at their first retry."""
 _WORKING = frozenset({Role.AGENT, Role.SCHEDULER})
 """Roles of programs that read and write all queues."""
 

@@ -1,12 +1,11 @@
-"""Declares queues, exchanges and delay levels; shared by publishing, consuming and administration.
+"""Declares queues and exchanges; shared by publishing, consuming and administration.
 
-A queue that disappears is declared again with the same arguments. Delay levels are created at first
-use and kept.
+A queue that disappears is declared again with the same arguments.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 from pika.exceptions import ChannelClosedByBroker
@@ -16,8 +15,6 @@ from flowctl.broker.rabbit.arguments import (
     DUE,
     LOST,
     REFUSED,
-    delay_names,
-    level_arguments,
     mismatch,
     network_exchange,
     queue_arguments,
@@ -25,14 +22,13 @@ from flowctl.broker.rabbit.arguments import (
 )
 from flowctl.broker.rabbit.channel_script import (
     Script,
-    ScriptRunner,
     bind,
     declare_exchange,
     declare_queue,
     passive,
     pause,
 )
-from flowctl.broker.rabbit.connection import RabbitConnection, is_missing, is_other
+from flowctl.broker.rabbit.connection import is_missing, is_other
 
 REGISTERED_AFTER = 1.5
 """Seconds after which RabbitMQ has reliably saved the name of a new quorum queue.
@@ -44,49 +40,16 @@ APPEARANCE_CHECKS, APPEARANCE_PAUSE = 50, 0.1
 """Number of checks for an object that the scheduler declares, and seconds between them."""
 DELETION_CHECKS, DELETION_PAUSE = 10, 0.1
 """Number of checks, and seconds between them, whether a queue whose consumers were cancelled is deleted."""
-_Listener = Callable[[Exception | None], None]
 
 
 class Topology:
-    """What this broker object declared, and what its publishing connection has verified."""
+    """What this broker object declared."""
 
-    def __init__(self, link: RabbitConnection, *, by_network: bool = False) -> None:
+    def __init__(self, *, by_network: bool = False) -> None:
         self.by_network = by_network
         """Whether this user may use only the exchanges of networks."""
         self.specs: dict[str, QueueSpec] = {}
         """The last declaration by queue name."""
-        self._link = link
-        self._levels: set[int] = set()
-        self._bound: set[str] = set()
-        self._under_way: dict[tuple[int, str], list[_Listener]] = {}
-
-    def forget(self) -> None:
-        """Verify everything again, because the connection is a new one."""
-        self._levels.clear()
-        self._bound.clear()
-
-    def knows(self, level: int, queue: str) -> bool:
-        """Return whether the delay level for messages to `queue` is verified."""
-        return level in self._levels and queue in self._bound
-
-    def prepare(self, level: int, queue: str, done: _Listener) -> None:
-        """Verify a delay level and a queue; `done` gets the error or None.
-
-        Call it in the loop's thread, while the publishing connection is up.
-        """
-        listeners = self._under_way.setdefault((level, queue), [])
-        listeners.append(done)
-        if len(listeners) > 1:
-            return
-
-        def finished(_value: Any, error: Exception | None) -> None:
-            if error is None:
-                self._levels.add(level)
-                self._bound.add(queue)
-            for listener in self._under_way.pop((level, queue)):
-                listener(error)
-
-        ScriptRunner(self._link.connection, _prepare(level, queue), finished)
 
     def why_refused(self, queue: str) -> str:
         """Return why a publish to `queue` was refused."""
@@ -201,21 +164,9 @@ def _network_exchange(name: str, *, by_network: bool) -> Script[None]:
 
 
 def _due() -> Script[bool]:
-    """Declare the route from the delay levels to the queues; True if it is new."""
+    """Declare the route on which messages arrive that earlier releases delayed; True if it is new."""
     yield declare_exchange(DUE, "direct", {"alternate-exchange": LOST})
     yield declare_exchange(LOST, "fanout")
     fresh = yield from _create(LOST, queue_arguments(QueueSpec(name=LOST)))
     yield bind(LOST, LOST, "")
     return fresh
-
-
-def _prepare(level: int, queue: str) -> Script[None]:
-    fresh = yield from _due()
-    name, _ = delay_names(level)
-    fresh |= yield from _create(name, level_arguments(level))
-    yield declare_exchange(name, "fanout")
-    yield bind(name, name, "")
-    # Last, because it fails if the queue is missing.
-    yield bind(queue, DUE, queue)
-    if fresh:
-        yield pause(REGISTERED_AFTER)
