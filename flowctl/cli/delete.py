@@ -17,7 +17,7 @@ from flowctl.cli.streams import tell
 from flowctl.errors import InvalidInput
 from flowctl.formatting import plural
 from flowctl.model.call_queries import CallFilter
-from flowctl.services import calls, deletions, operations, recipes
+from flowctl.services import call_changes, calls, deletions, operations, recipes
 from flowctl.services.control import Control
 from flowctl.views.changes import plan_text
 from flowctl.views.kinds import address
@@ -88,4 +88,4 @@ def _delete_calls(control: Control, session: Session, which: CallFilter, *, yes:
     wanted = replace(which, network=control.settings.network)
     _, total = calls.page(control, wanted)
     session.confirm(f"Delete {plural(total, 'recorded call')}?", yes=yes)
-    say(session.flags, f"{plural(calls.delete(control, wanted), 'call')} deleted")
+    say(session.flags, f"{plural(call_changes.delete(control, wanted), 'call')} deleted")

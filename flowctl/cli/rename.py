@@ -10,10 +10,10 @@ from flowctl.cli.completion import complete_network, complete_processor
 from flowctl.cli.kinds import KindGroup
 from flowctl.cli.lazy import command_app
 from flowctl.cli.networks import await_network
-from flowctl.cli.output import show_done
+from flowctl.cli.output import say, show_done
 from flowctl.cli.parameters import Timeout, Wait, seconds
 from flowctl.cli.session import session_of
-from flowctl.services import health, renaming
+from flowctl.services import accounts, health, renaming
 
 app = command_app(group=True, cls=KindGroup)
 
@@ -63,15 +63,18 @@ def network(
 ) -> None:
     """Rename a network with everything in it; waiting messages move to its new queues.
 
-    Its workers are replaced after their running calls. Recorded calls keep the old name, and so do
-    accounts and tokens that are limited to the network. A `send --key` that is repeated after the renaming
-    runs again.
+    Its workers are replaced after their running calls. Accounts and tokens that are limited to the network
+    follow it. Recorded calls keep the old name. A `send --key` that is repeated after the renaming runs again.
     """
     session, limit = session_of(ctx), seconds(timeout)
     with session.control(timeout=limit) as control:
         since = health.before(control) if wait else health.NOTHING_BEFORE
-        renaming.rename_network(control, name, new)
+        left = renaming.rename_network(control, name, new)
         said = f"network {name} renamed to {new}; use the new name in the recipe, too"
         show_done(session.flags, "network", new, said, {"formerly": name})
+        if limited := accounts.limited_to(control, new):
+            say(session.flags, f"now limited to {new}: {', '.join(limited)}")
+        if left:
+            say(session.flags, left)
         if wait:
             await_network(session, control, new, since, limit)

@@ -89,6 +89,11 @@ class Token(Struct, frozen=True, kw_only=True):
     created_at: datetime
     expires_at: datetime | None
 
+    @property
+    def author(self) -> str:
+        """Its name in the history and in locks."""
+        return f"{self.name} (token)"
+
     def may(self, right: Right, network: str = "") -> bool:
         """Return whether it has a right in a network; without a network, in all of them.
 

@@ -7,9 +7,10 @@ Roles and users belong to their whole server: those of other installations are n
 
 from __future__ import annotations
 
+import os
 import re
 import secrets
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
@@ -17,6 +18,7 @@ from flowctl.addresses import with_login
 from flowctl.broker.rabbit.permissions import is_unlimited
 from flowctl.contexts import DEFAULT, Context
 from flowctl.errors import Conflict, Denied, InvalidInput, NotFound, Refused, Unavailable
+from flowctl.formatting import first_of
 from flowctl.model.access import DAEMONS, Account, Right, Role
 from flowctl.recipe.scalars import NAME
 from flowctl.services import change_log
@@ -159,6 +161,70 @@ def check_managed(control: Control, name: str) -> None:
         )
 
 
+def limited_to(control: Control, network: str) -> list[str]:
+    """Return the accounts and tokens that are limited to a network, as far as the user may list them."""
+    store = control.store
+    found = [f"account {item.name}" for item in store.accounts.listed() if network in item.networks]
+    with suppress(Denied):
+        found += [
+            f"token {item.name}" for item in store.tokens.listed() if network in item.networks
+        ]
+    return found
+
+
+def follow_network(control: Control, network: str) -> str:
+    """Let the accounts of a renamed network use its queues; return what is left to do, or an empty text."""
+    own = control.store.accounts.current()
+    remedy = "can send to it after an administrator has run `flowctl user update NAME`"
+    if control.token or (own and not own.may(Right.ADMINISTER)):
+        return (
+            f"accounts that are limited to it {remedy}; `flowctl doctor` lists them" if own else ""
+        )
+    found = [account for account in control.store.accounts.listed() if network in account.networks]
+    if not found or not control.settings.shared:
+        return ""
+    try:
+        users = _users(control, os.environ.get("FLOWCTL_MANAGEMENT", ""))
+    except Unavailable as error:
+        return f"{first_of([account.name for account in found])} {remedy}: {error.message}"
+    left = []
+    for account in found:
+        try:
+            check_managed(control, account.name)
+            if users.save(account.name):
+                users.put(account)
+                users.disconnect(account.name)
+        except (Conflict, InvalidInput, Unavailable):
+            left.append(account.name)
+    return f"{first_of(left)} {remedy}" if left else ""
+
+
+def problems(control: Control, management: str = "") -> Iterator[tuple[str, str]]:
+    """Yield what keeps accounts from working or from being changed, each with its remedy."""
+    from flowctl.broker.rabbit.management import RabbitAccounts
+
+    store, own = control.store, control.store.accounts.current()
+    is_administrator = own is None or own.may(Right.ADMINISTER)
+    if not control.settings.shared or not is_administrator or not store.accounts.listed():
+        return
+    if statement := store.accounts.missing_grant():
+        problem = (
+            "the owner of the tables lacks ADMIN OPTION to delete accounts or set their passwords"
+        )
+        yield problem, f"as a superuser of Postgres: {statement}"
+    managers = {
+        account: store.accounts.manager(account.name) for account in store.accounts.listed()
+    }
+    for manager in sorted(set(managers.values()) - {""}):
+        names = first_of([account.name for account in managers if managers[account] == manager])
+        problem = f"the roles of {names} belong to the installation in {manager}"
+        yield problem, "add accounts with other names"
+    managed = [account for account in managers if not managers[account]]
+    if outdated := RabbitAccounts(control.settings.broker, management).outdated(managed):
+        problem = f"the permissions of {first_of(outdated)} at RabbitMQ do not match their rights"
+        yield problem, "for each: flowctl user update NAME"
+
+
 def find(control: Control, name: str) -> Account:
     """Return an account.
 
@@ -205,7 +271,7 @@ def _users(control: Control, management: str) -> RabbitAccounts:
     """
     control.may_write()
     own = control.store.accounts.current()
-    if own is not None and not own.may(Right.ADMINISTER):
+    if own is not None and not own.may(Right.ADMINISTER):  # that of a daemon
         raise Denied(f"account {own.name} may not manage accounts", remedy="ask an administrator")
     if not control.settings.shared:
         raise Refused(

@@ -5,21 +5,25 @@ A cancellation has two steps, so that many of them wait only once: request all, 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
+from typing import TypeVar
 
 from msgspec.structs import replace
 
 from flowctl.clock import SystemClock
-from flowctl.errors import NotFound, Refused, TimedOut
+from flowctl.errors import BrokerUnavailable, NotFound, Refused, TimedOut
 from flowctl.model.access import Right
 from flowctl.model.call_queries import Cancelled, CancelledCall, Unconfirmed
 from flowctl.model.calls import Call
 from flowctl.model.ids import CallId, RunId, is_id
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.services import calls, waiting
+from flowctl.services import call_changes, calls, waiting
 from flowctl.services.control import Control
 from flowctl.services.waiting import ConditionState
+
+T = TypeVar("T")
 
 PATIENCE = 10.0
 """Seconds within which workers must confirm a cancellation."""
@@ -64,11 +68,14 @@ def request(control: Control, name: str) -> CallId:
     found: Call | None = None
     with suppress(*_unrecorded(name)):
         found = calls.find(control, name)
-    control.may_write(Right.SEND, *([found.network] if found else []))
     call_id, traffic = found.id if found else CallId(name), control.store.traffic
     is_canvas = found is not None and found.status is CallStatus.WAITING
-    if not is_canvas or not traffic.cancel_canvas(call_id):
-        traffic.cancel(call_id)
+
+    def act() -> None:
+        if not is_canvas or not traffic.cancel_canvas(call_id):
+            traffic.cancel(call_id)
+
+    _recorded(control, f"call/{call_id}", [found] if found else _queued(control, name), act)
     return call_id
 
 
@@ -84,8 +91,39 @@ def request_run(control: Control, name: str) -> Cancelled:
     found: list[Call] = []
     with suppress(*_unrecorded(name)):
         found = calls.run(control, name)
-    control.may_write(Right.SEND, *{call.network for call in found})
-    return control.store.traffic.cancel_run(found[0].run_id if found else RunId(name))
+    run_id = found[0].run_id if found else RunId(name)
+    act = partial(control.store.traffic.cancel_run, run_id)
+    return _recorded(control, f"run/{run_id}", found or _queued(control, name), act)
+
+
+def _queued(control: Control, name: str) -> list[Call]:
+    """Return a call without a record, if the right to cancel it depends on where it waits."""
+    if not control.networks and not control.store.journal.locks():
+        return []
+    from flowctl.services import queued
+
+    control.may_write(Right.SEND, *control.limits())
+    try:
+        return [queued.find(control, name).call]
+    except (NotFound, BrokerUnavailable):
+        # The cancellation of a token applies to all networks, that of an account only to its own.
+        if control.networks:
+            raise
+        return []
+
+
+def _recorded(control: Control, subject: str, found: Sequence[Call], act: Callable[[], T]) -> T:
+    """Cancel a call or a run by `act`, and write the entry in the same transaction; `found` are its calls."""
+    control.may_write(Right.SEND, *({call.network for call in found} or control.limits()))
+
+    def work() -> T:
+        value = act()
+        call_changes.record(
+            control, "cancel", f"flowctl cancel {subject}", found, subject, "cancelled"
+        )
+        return value
+
+    return control.store.journal.locked(work)
 
 
 def _unrecorded(name: str) -> list[type[Exception]]:

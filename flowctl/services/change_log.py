@@ -6,7 +6,7 @@ are one transaction.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TypeVar
 
 from msgspec.structs import replace
@@ -151,6 +151,19 @@ def note(
     place = "" if is_shared else network or control.settings.network
     entry = entry_of(control, action, command, place)
     return control.store.journal.add(replace(entry, objects=objects, result=result))
+
+
+def check_locks(control: Control, objects: Iterable[str], network: str = "") -> None:
+    """Refuse a change before it begins if another person locked one of its objects.
+
+    These are queues (`queue/NAME`), and processors of `network` (`processor/NAME`).
+
+    Raises:
+        Refused: the message contains the locks.
+    """
+    if control.author is not None:
+        entry = entry_of(control, "", "", network)
+        control.store.journal.check_locks(replace(entry, objects=tuple(objects)))
 
 
 def begin(

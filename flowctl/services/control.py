@@ -7,7 +7,7 @@ daemons get a `Control` from `open_control`.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -19,7 +19,7 @@ from flowctl import passwords
 from flowctl.clock import Clock, ClusterClock, SystemClock
 from flowctl.errors import Denied, StateUnavailable
 from flowctl.forking import Lock, ProcessBound, notice
-from flowctl.model.access import Right, Token
+from flowctl.model.access import DAEMONS, Account, Right, Token
 from flowctl.model.ids import new_id
 from flowctl.model.journal import Author
 from flowctl.settings import Settings
@@ -111,7 +111,7 @@ class Control:
     def acting(self, face: str, command: str = "") -> Control:
         """Return this control for one command of a user, whose changes are recorded in the history."""
         batch = new_id() if command else ""
-        who = f"{self.token.name} (token)" if self.token else current_user()
+        who = self.token.author if self.token else current_user()
         author = Author(who=who, face=face, command=_PASSWORD.sub(r"\1***@", command), batch=batch)
         return replace(self, author=author)
 
@@ -130,20 +130,58 @@ class Control:
 
         return cast("Broker", ScopedBroker(self.door.enter(), self.networks))
 
+    def limits(self) -> tuple[str, ...]:
+        """Return the networks that the token or the account is limited to; empty means all."""
+        return self.networks or self.store.accounts.limits()
+
     def may_write(self, right: Right = Right.ADMINISTER, *networks: str) -> None:
         """Check that the user may make a change that needs a right in these networks, or in all.
 
         Raises:
-            Denied: this is read-only mode, or the token lacks the right.
+            Denied: this is read-only mode, or the token or account lacks the right.
         """
         self.refuse_readonly()
-        for network in networks or ("",):
+        self._check_right(right, networks or ("",))
+
+    def may_read_messages(self, *networks: str) -> None:
+        """Check that the user may read the messages in queues of these networks, or of all.
+
+        Raises:
+            Denied: the token or account lacks the right to operate, or its payloads are hidden.
+        """
+        self._check_right(Right.OPERATE, networks or ("",))
+        account = self.store.accounts.cached and self.store.accounts.current()
+        if account and account.hides_payloads and account.role not in DAEMONS:
+            raise Denied(
+                f"{account.name} may not read messages",
+                remedy=f"an administrator can allow it: flowctl user update {account.name} --payloads visible",
+            )
+
+    def _check_right(self, right: Right, networks: Sequence[str]) -> None:
+        for network in networks:
             if self.token is not None and not self.token.may(right, network):
-                place = f"in network {network}" if network else "in all networks"
                 raise Denied(
-                    f"token {self.token.name} ({self.token.role}) has no right to {right} {place}",
+                    f"token {self.token.name} ({self.token.role}) has no right to {right} {_place(network)}",
                     remedy="use a token with another role or other networks",
                 )
+        self._check_own_account(right, networks)
+
+    def _check_own_account(self, right: Right, networks: Sequence[str]) -> None:
+        try:
+            account = self.store.accounts.cached
+        except StateUnavailable:
+            if right is Right.SEND:  # needs only the broker, which checks it, too
+                return
+            raise
+        # Only the servers limit daemons: their roles include more than these rights.
+        if account is None or account.role in DAEMONS:
+            return
+        # No query for each message: the broker refuses those of an account that has lost the right.
+        if right is Right.SEND and all(account.may(right, network) for network in networks):
+            return
+        if account := self.store.accounts.current():
+            for network in networks:
+                _check_account(account, right, network)
 
     def refuse_readonly(self) -> None:
         """Raise `Denied` in read-only mode."""
@@ -153,6 +191,24 @@ class Control:
             raise Denied(
                 f"flowctl is read-only{by}", remedy="use a context or host that allows changes"
             )
+
+
+def _check_account(account: Account, right: Right, network: str) -> None:
+    name = account.name
+    if right not in account.rights:
+        raise Denied(
+            f'{name} lacks the right "{right}"',
+            remedy=f"an administrator can grant it: flowctl user update {name} --grant {right}",
+        )
+    if not account.may(right, network):
+        raise Denied(
+            f'{name} lacks the right "{right}" {_place(network)}: it is limited to {", ".join(account.networks)}',
+            remedy="name one of these with --network, or use an account that is not limited to them",
+        )
+
+
+def _place(network: str) -> str:
+    return f"in network {network}" if network else "in all networks"
 
 
 def current_user() -> str:

@@ -12,6 +12,8 @@ from flowctl.model.call_queries import CallFilter
 from flowctl.model.fleet import Deployment
 from flowctl.model.flow import Plug, Processor, Socket
 from flowctl.services import (
+    accounts,
+    call_changes,
     calls,
     fleet,
     network_edits,
@@ -58,6 +60,8 @@ def _network(control: Control, name: str, *, purge: bool, force: bool) -> Deleti
         gone = networks.delete(control, name, purge=purge, force=force)
         counts = ", ".join(plural(count, table) for table, count in gone.items() if count)
         yield f"network {name} deleted: {counts or 'it was empty'}"
+        if limited := accounts.limited_to(control, name):
+            yield f"valid for the next network of this name: {', '.join(limited)}"
 
     return Deletion(f"network {name} with everything in it", carry_out)
 
@@ -110,7 +114,8 @@ def _call(control: Control, name: str, *, purge: bool, force: bool) -> Deletion:
     found = calls.find(control, name)
 
     def carry_out() -> Iterator[str]:
-        calls.delete(control, CallFilter(text=found.id, run_id=found.run_id))
+        wanted = CallFilter(network=found.network, text=found.id, run_id=found.run_id)
+        call_changes.delete(control, wanted)
         yield f"call {found.id} deleted"
 
     return Deletion(f"call {found.id} of {found.socket}", carry_out)

@@ -179,7 +179,7 @@ def kill_worker(control: Control, name: str) -> Worker:
             control,
             "kill",
             f"flowctl kill {name}",
-            (f"worker/{name}",),
+            (f"worker/{name}", f"processor/{killed.processor}"),
             said,
             network=killed.network,
         )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from flowctl.errors import BrokerUnavailable, Denied, Refused
+from flowctl.errors import BrokerUnavailable, Refused
 from flowctl.formatting import plural
 from flowctl.model.access import Right
 from flowctl.model.flow import Network, Topology
@@ -51,12 +51,6 @@ def delete(
     control.may_write(Right.DEVELOP, name)
     whole = topology(control, name)
     if purge:
-        own = control.store.accounts.current()
-        if own is not None and not own.may(Right.DEVELOP, name):
-            raise Denied(
-                f"account {own.name} has no right to {Right.DEVELOP} in network {name}",
-                remedy="ask an administrator",
-            )
         if control.author is not None:
             changed = differences(diff(control.store.flows.spec(name), None))
             entry = change_log.entry_of(control, "delete", "", name, changed)

@@ -20,7 +20,7 @@ from flowctl.recipe.diff import diff, differences
 from flowctl.recipe.new_names import renamed_network
 from flowctl.recipe.renames import renames as renames_in
 from flowctl.recipe.scalars import NAME
-from flowctl.services import change_log, network_edits, processors, renamed_uses, renames
+from flowctl.services import accounts, change_log, network_edits, processors, renamed_uses, renames
 from flowctl.services.control import Control
 
 KIND = "name"
@@ -47,8 +47,10 @@ def rename_processor(control: Control, address: str, new: str) -> str:
     return network
 
 
-def rename_network(control: Control, old: str, new: str) -> None:
-    """Rename a network with everything in it; its workers are replaced.
+def rename_network(control: Control, old: str, new: str) -> str:
+    """Rename a network with everything in it; its workers are replaced, its tokens and accounts follow.
+
+    Returns what an administrator has left to do for the accounts; empty if nothing.
 
     Raises:
         NotFound: there is no such network.
@@ -61,6 +63,7 @@ def rename_network(control: Control, old: str, new: str) -> None:
     control.may_write(Right.DEVELOP, old, new)
     _check_name(new)
     _carry_out(control, new, "network", old, new)
+    return accounts.follow_network(control, new)
 
 
 def reverse(control: Control, entry: Entry, made: Entry, *, again: bool) -> None:
@@ -77,6 +80,8 @@ def reverse(control: Control, entry: Entry, made: Entry, *, again: bool) -> None
         _check_use(control, entry.network, str(change.before), str(change.after))
     network = entry.network if is_processor else str(change.after)
     _rename(control, change, structs.replace(made, network=network))
+    if not is_processor:
+        accounts.follow_network(control, network)
 
 
 def _carry_out(control: Control, network: str, kind: str, old: str, new: str) -> None:
@@ -101,6 +106,8 @@ def _rename(control: Control, change: Difference, entry: Entry) -> None:
         if is_network:
             _refuse_locked(control, old, entry)
             renamed_uses.rename_network(control, old, new, secrets)
+            if store.accounts.current() is None:  # else the server does it
+                store.tokens.follow_network(old, new)
             changed = _new_name(old, store.flows.spec(new))
         else:
             before = store.flows.spec(network)

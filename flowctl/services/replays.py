@@ -6,13 +6,15 @@ failure, or the dead letter is gone, it is retried as a new call of the same run
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence, Set
+from dataclasses import replace
 from itertools import islice
 
 from msgspec import Struct, structs
 
 from flowctl.errors import Refused
+from flowctl.formatting import plural
 from flowctl.model.access import Right
 from flowctl.model.call_queries import CallFilter
 from flowctl.model.calls import Call, Event
@@ -23,7 +25,7 @@ from flowctl.model.inputs import ARGUMENTS, Input
 from flowctl.model.messages import Gather, Message, Outgoing
 from flowctl.model.naming import dead_queue
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.services import call_pages, queues, renames, waiting
+from flowctl.services import call_changes, call_pages, queues, renames, waiting
 from flowctl.services.calls import Payload
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
@@ -168,7 +170,22 @@ def retry(control: Control, calls: Sequence[Call], edited: Payload | None = None
     if calls and all(_is_pattern(call) for call in calls):
         raise _not_in_recipe(calls[0])
     _refuse_cancelled(control, calls)
+    call_changes.check_locks(control, calls)
     found: list[Repeat] = []
+    try:
+        found.extend(_retried(control, calls, edited))
+    finally:
+        if found:
+            # The command line may contain the new input, which not every reader of the history may see.
+            author = control.author and structs.replace(control.author, command="")
+            call_changes.record(
+                replace(control, author=author) if edited else control, "retry", "flowctl errors retry",
+                [repeat.old for repeat in found], "", f"{plural(len(found), 'call')} sent again",
+            )  # fmt: skip
+    return found
+
+
+def _retried(control: Control, calls: Sequence[Call], edited: Payload | None) -> Iterator[Repeat]:
     flows = control.store.flows
     grouped = _by_socket(control, calls).items()
     for socket, some in [(flows.socket(name, network), some) for (network, name), some in grouped]:
@@ -181,11 +198,10 @@ def retry(control: Control, calls: Sequence[Call], edited: Payload | None = None
         else:
             for call in held:
                 _return_edited(control, socket, call, letters[call.id], edited)
-        found += [Repeat(old=call, id=call.id, run_id=call.run_id) for call in held]
+        yield from (Repeat(old=call, id=call.id, run_id=call.run_id) for call in held)
         rest = [call for call in reversed(some) if call.id not in letters]
         around = scatters(control, socket) if rest else ()
-        found += [_retried_as_new_call(control, socket, call, edited, around) for call in rest]
-    return found
+        yield from (_retried_as_new_call(control, socket, call, edited, around) for call in rest)
 
 
 def by_cancelled_run(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
@@ -236,17 +252,24 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
         TimedOut: the dead letter of one has not reached its queue.
     """
     control.may_write(Right.OPERATE, *{call.network for call in calls})
+    call_changes.check_locks(control, calls)
+    letters: dict[str, list[str]] = {}
     for (network, name), some in _by_socket(control, calls).items():
-        dead = dead_queue(f"{network}.{name}")
-        chosen = {call.id for call in some}
+        dead, chosen = dead_queue(f"{network}.{name}"), {call.id for call in some}
         # In the order of the queue: what is at its front is found at once.
-        for name in _letters(control, dead, chosen):
-            if name in chosen:
-                control.broker.remove(dead, name)
-    return sum(
-        control.store.traffic.delete_calls(CallFilter(text=call.id, run_id=call.run_id))
-        for call in calls
-    )
+        letters[dead] = [name for name in _letters(control, dead, chosen) if name in chosen]
+    numbers = call_changes.record(control, "remove", "flowctl errors rm", calls, queues=letters)
+    for dead, names in letters.items():
+        for name in names:
+            control.broker.remove(dead, name)
+    gone: Counter[str] = Counter()
+    for call in calls:
+        wanted = CallFilter(text=call.id, run_id=call.run_id)
+        gone[call.id] += control.store.traffic.delete_calls(wanted)
+    for number, some in numbers.items():
+        count = sum(gone[call.id] for call in some)
+        control.store.journal.settle(number, f"{plural(count, 'failed call')} deleted")
+    return gone.total()
 
 
 def of_run(control: Control, calls: Sequence[Call]) -> list[Call]:

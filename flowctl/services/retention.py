@@ -12,9 +12,11 @@ from math import inf
 
 from flowctl.errors import BrokerUnavailable, InvalidInput
 from flowctl.formatting import duration
+from flowctl.model.access import Right
+from flowctl.model.call_queries import CallFilter
 from flowctl.model.naming import nearest
 from flowctl.model.retention import AGES, OF_NETWORKS, Age, Collected
-from flowctl.services import change_log, orphaned_queues, trash
+from flowctl.services import call_changes, change_log, orphaned_queues, trash
 from flowctl.services.control import Control
 
 BATCH = 500
@@ -107,6 +109,34 @@ def collect(
         else:
             count = _remove(control, age.kind, before, network)
         found.append(_collected(age, count))
+    return found
+
+
+def collect_now(control: Control, wanted: Sequence[Age], network: str = "") -> list[Collected]:
+    """Delete old records for a user, and write an entry into the history if there were any.
+
+    Raises:
+        Refused: they include calls or messages that have not expired, and that another person locked.
+    """
+    control.refuse_readonly()
+    now, kept = control.clock.now(), {age.kind: age.seconds for age in ages(control)}
+    for age in wanted:
+        if age.kind in ("calls", "trash"):
+            control.may_write(Right.OPERATE, *([network] if network else control.limits()))
+        else:
+            control.may_write()
+        if age.seconds >= kept[age.kind]:
+            continue
+        if age.kind == "calls":
+            older = CallFilter(network=network, until=_before(now, age))
+            call_changes.check_locks_of(control, older)
+        elif age.kind == "trash":
+            thrown = control.store.journal.trash(_before(now, age))
+            change_log.check_locks(control, (f"queue/{item.origin}" for item in thrown))
+    found = collect(control, wanted, network)
+    if counts := ", ".join(f"{part.kind}: {part.count:,}" for part in found if part.count):
+        result = f"old records deleted ({counts})"
+        change_log.note(control, "gc", "flowctl gc", (), result, network=network)
     return found
 
 

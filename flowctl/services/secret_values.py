@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from msgspec import structs
 
 from flowctl import encryption
-from flowctl.errors import Denied, InvalidInput, NotFound, Refused
+from flowctl.errors import InvalidInput, NotFound, Refused
 from flowctl.formatting import first_of, plural
 from flowctl.model.access import Right
 from flowctl.model.flow import NetworkSpec
@@ -167,12 +167,7 @@ def reencrypt(control: Control) -> tuple[str, list[str]]:
         Refused: a key is missing here; nothing was changed.
         Denied: the account is limited to networks, so that older keys would still be in use.
     """
-    control.may_write()
-    if (account := control.store.accounts.current()) and account.networks:
-        raise Denied(
-            f"{account.name} is limited to {first_of(account.networks)}, and all secrets share a key",
-            remedy="use an account that is not limited to networks",
-        )
+    control.may_write(Right.DEVELOP)
     newest, file = _encrypting_key(control), control.settings.secret_keys
     if newest.id not in secret_keys.read(file):
         said = f"{file} does not contain the newest key {newest.id}"

@@ -7,6 +7,7 @@ from typing import Any
 
 from flowctl.errors import StateDenied
 from flowctl.model.access import RIGHTS, Right, Role
+from flowctl.state.account_payloads import PayloadsHidden
 from flowctl.state.account_rules import RULES, Rule
 
 _TABLE = re.compile(r'permission denied for table (\w+)|policy for table "(\w+)"')
@@ -31,8 +32,9 @@ def explained(error: Any, place: str) -> StateDenied:
             f"{user} is limited to other networks",
             remedy="name one of your networks with --network (flowctl whoami)",
         )
-    if any(f'"{column}"' in query for column in rule.payloads) and query.startswith("SELECT"):
-        return StateDenied(
+    is_payload = any(re.search(f'"{column}"(?! AS)', query) for column in rule.payloads)
+    if is_payload and query.startswith("SELECT"):
+        return PayloadsHidden(
             f"{user} may not read the inputs and results of calls",
             remedy=f"an administrator can allow it: flowctl user update {user} --payloads visible",
         )

@@ -11,16 +11,16 @@ DECLARE
     is_dead boolean := queues[1] LIKE '%.dead';
     trash text := '[.].+[.]trash[.]\\w{8}$';
     is_trash boolean := NOT EXISTS (SELECT 1 FROM unnest(queues) AS queue WHERE queue !~ trash);
-    discards boolean := act = 'purge' OR act = 'remove' AND NOT is_dead OR act = 'move' AND queues[2] ~ trash;
+    discards boolean := act IN ('purge', 'remove') OR act = 'move' AND queues[2] ~ trash;
     held object_lock;
 BEGIN
     NEW.asker := session_user;
     NEW.body := request::text;  -- what was checked: without repeated keys
     IF cardinality(queues) = 0 OR places && '{flowctl,amq}' OR NOT places <@ COALESCE(flowctl_networks(), places)
-        OR NOT (flowctl_may('operate') OR flowctl_may('develop') OR act = 'declare' AND flowctl_may('send'))
+        OR NOT (flowctl_may('operate') OR act IN ('declare', 'move', 'delete', 'empty') AND flowctl_may('develop')
+            OR act = 'declare' AND flowctl_may('send'))
         OR act = 'delete' AND NOT (is_trash OR flowctl_may('develop')) OR act = 'empty' AND NOT is_trash
-        OR act IN ('peek', 'locate') AND EXISTS (
-            SELECT 1 FROM account WHERE name = session_user::text AND hides_payloads)
+        OR act IN ('peek', 'locate') AND flowctl_hides_payloads()
     THEN
         RAISE insufficient_privilege USING
             MESSAGE = format('account %s may not %s %s %s', session_user, act,
@@ -40,13 +40,14 @@ BEGIN
             MESSAGE = format('a socket or plug uses queue %s', queues[1]),
             HINT = 'delete it from the recipe first';
     END IF;
-    IF discards AND NOT flowctl_ignores_locks() THEN
-        SELECT * INTO held FROM object_lock AS other
-        WHERE other.network = places[1] AND other.locked_by <> session_user::text AND (
+    IF act IN ('purge', 'remove', 'move', 'empty') AND NOT flowctl_ignores_locks() THEN
+        SELECT other.* INTO held
+        FROM object_lock AS other, unnest(queues) AS named, regexp_replace(named, '[.]trash[.]\\w{8}$', '') AS origin
+        WHERE other.network = split_part(origin, '.', 1) AND other.locked_by <> session_user::text AND (
             other.name = '' OR other.name IN (
-                SELECT processor FROM socket WHERE queue = regexp_replace(queues[1], '[.]dead$', '')
+                SELECT processor FROM socket WHERE queue = regexp_replace(origin, '[.]dead$', '')
                 UNION ALL SELECT split_part(ending, '.', 1) FROM plug, unnest(ARRAY[source, target]) AS ending
-                WHERE plug.network = places[1] AND plug.queue = queues[1]
+                WHERE plug.network = other.network AND plug.queue = origin
             ))
         LIMIT 1;
         IF FOUND THEN
@@ -56,8 +57,8 @@ BEGIN
                 HINT = format('ask %s, or an administrator', held.locked_by);
         END IF;
     END IF;
-    -- flowctl writes the entry first and its result last. Deleting or retrying dead letters has none, nor
-    -- has moving messages to a renamed queue. Undoing a move or a purge has one at its end.
+    -- flowctl writes the entry first and its result last. Moving messages to a renamed queue has none.
+    -- Retrying dead letters, and undoing a move or a purge, have one at their end.
     IF (discards OR act = 'empty' OR act = 'move' AND NOT (
             is_dead OR queues[1] ~ trash OR flowctl_may('develop')
         )) AND NOT EXISTS (

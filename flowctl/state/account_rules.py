@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from flowctl.model.call_events import BATCH, ORPHANED, STARTED
+from flowctl.model.event_documents import EMITTED
 from flowctl.state.account_hosts import CONTINUED, HAS_FUNCTIONS, HOSTS, OF_HOST, reports
 
 NETWORKS = "((SELECT flowctl_networks())::text[])"
@@ -198,7 +199,7 @@ RULES: dict[str, Rule] = {
             "agent": "INSERT, UPDATE",
             "scheduler": "UPDATE, DELETE",
         },
-        payloads=("input", "output"),
+        payloads=("input", "output", "failure"),
         # People record only canvases, which have the name of a pattern instead of a socket.
         limits={
             "INSERT": f"({OF_HOST}) AND"
@@ -313,10 +314,13 @@ RULES: dict[str, Rule] = {
         + _mentions_none(
             "(SELECT step #>> '{}' FROM jsonb_path_query(canvas::jsonb, 'lax $.program.**.socket') AS step)"
         ),
+        payloads=("canvas",),
     ),
     "canvas_node": Rule(_refers("canvas_node.canvas", "canvas", "id"), _CANVAS),
     "canvas_slot": Rule(_refers("canvas_slot.canvas", "canvas", "id"), _CANVAS, payloads=("body",)),
-    "canvas_failure": Rule(_refers("canvas_failure.canvas", "canvas", "id"), _CANVAS),
+    "canvas_failure": Rule(
+        _refers("canvas_failure.canvas", "canvas", "id"), _CANVAS, payloads=("failure",)
+    ),
     # Events without a network are those of hosts and schedulers, and of cancelled runs.
     "event": Rule(
         _limited(f"network = ANY ({NETWORKS}) OR (network = '' AND kind <> 'network')"),
@@ -329,7 +333,8 @@ RULES: dict[str, Rule] = {
             "scheduler": "INSERT, DELETE",
         },
         limits={
-            "INSERT": f"(kind <> '{BATCH}' OR {_WRITER_REPORTS}) AND ({_NO_PERSON} OR {_EVENTS})"
+            "INSERT": f"(kind <> '{BATCH}' OR {_WRITER_REPORTS}) AND ({_NO_PERSON} OR {_EVENTS})",
+            "SELECT": f"NOT (SELECT flowctl_hides_payloads()) OR kind <> 'call' OR action NOT IN {EMITTED}",
         },
     ),
     # Workers lease calls; "leader" belongs to schedulers, and `account_hosts.py` writes those of hosts.

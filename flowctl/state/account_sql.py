@@ -21,6 +21,7 @@ from flowctl.model.flow import ProcessorSpec, Source, SourceKind
 from flowctl.state import (
     account_history,
     account_hosts,
+    account_payloads,
     account_queues,
     account_roles,
     account_triggers,
@@ -62,6 +63,13 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
     )
 $$;
 
+CREATE OR REPLACE FUNCTION flowctl_hides_payloads() RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
+BEGIN
+    RETURN EXISTS (SELECT 1 FROM account WHERE name = session_user::text AND hides_payloads);
+END
+$$;
+
 CREATE OR REPLACE FUNCTION flowctl_grant(who account) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
 DECLARE
@@ -74,6 +82,9 @@ BEGIN
     PERFORM flowctl_revoke(who.name);
     EXECUTE format('GRANT USAGE ON SCHEMA %I TO %I', current_schema(), who.name);
     EXECUTE format('GRANT EXECUTE ON FUNCTION flowctl_set_password TO %I', who.name);
+    IF 'read' = ANY (held) THEN
+        EXECUTE format('GRANT EXECUTE ON FUNCTION flowctl_visible_failure, flowctl_visible_canvas TO %I', who.name);
+    END IF;
     IF NOT has_database_privilege(who.name, current_database(), 'CONNECT') THEN
         EXECUTE format('GRANT CONNECT ON DATABASE %I TO %I', current_database(), who.name);
     END IF;
@@ -112,7 +123,7 @@ BEGIN
         PERFORM flowctl_release_hosts(OLD.name);
         PERFORM flowctl_drop(OLD.name);
     END IF;
-    IF TG_OP <> 'DELETE' THEN
+    IF TG_OP <> 'DELETE' AND pg_trigger_depth() = 1 THEN  -- not for the new name of a network
         PERFORM flowctl_grant(NEW);
     END IF;
     RETURN NULL;
@@ -137,7 +148,8 @@ FOR EACH ROW EXECUTE FUNCTION flowctl_follow_account();
 """
 
 _REMOVE = """
-DROP FUNCTION IF EXISTS flowctl_follow_account, flowctl_enter_author, flowctl_may, flowctl_networks CASCADE;
+DROP FUNCTION IF EXISTS flowctl_follow_account, flowctl_enter_author, flowctl_hides_payloads,
+    flowctl_may, flowctl_networks CASCADE;
 DROP FUNCTION IF EXISTS flowctl_grant(account), flowctl_rights_of(account) CASCADE;
 """
 _REMOVED = "".join(
@@ -147,6 +159,7 @@ _REMOVED = "".join(
         account_queues.REMOVED,
         account_hosts.REMOVED,
         account_roles.REMOVED,
+        account_payloads.REMOVED,
         _REMOVE,
     )
 )
@@ -254,6 +267,7 @@ def _statements() -> str:
             account_hosts.FUNCTIONS,
             _FUNCTIONS,
             account_roles.FUNCTIONS,
+            account_payloads.FUNCTIONS,
             account_triggers.FUNCTIONS,
             account_history.FUNCTIONS,
             account_queues.FUNCTIONS,

@@ -111,6 +111,22 @@ BEGIN
 END
 $$;
 
+-- Deferred, because the account that renames a network needs its former name until the end.
+CREATE OR REPLACE FUNCTION flowctl_follow_network() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
+DECLARE
+    limited text;
+BEGIN
+    FOREACH limited IN ARRAY '{token,account}'::text[] LOOP
+        EXECUTE format('UPDATE %I SET networks = (
+            SELECT json_agg(DISTINCT CASE network WHEN $1 THEN $2 ELSE network END)::text
+            FROM jsonb_array_elements_text(networks::jsonb) AS network
+        ) WHERE networks::jsonb ? $1', limited) USING OLD.name, NEW.name;
+    END LOOP;
+    RETURN NULL;
+END
+$$;
+
 CREATE OR REPLACE FUNCTION flowctl_check_processor() RETURNS trigger
 LANGUAGE plpgsql SET search_path = @schema, pg_temp AS $$
 BEGIN
@@ -248,7 +264,7 @@ REVOKE EXECUTE ON FUNCTION flowctl_is_operation FROM PUBLIC;
 REMOVED = """
 DROP FUNCTION IF EXISTS flowctl_check_locks, flowctl_check_processor, flowctl_check_call,
     flowctl_check_deleted_event, flowctl_check_entry, flowctl_check_links, flowctl_check_embedded,
-    flowctl_ignores_locks, flowctl_is_person, flowctl_unscaled CASCADE;
+    flowctl_follow_network, flowctl_ignores_locks, flowctl_is_person, flowctl_unscaled CASCADE;
 DROP FUNCTION IF EXISTS flowctl_is_operation(journal, jsonb) CASCADE;
 """
 
@@ -310,6 +326,8 @@ _TRIGGERS = {
         _locked("deployment", "INSERT OR UPDATE", "processor"),
         _locked("secret", "INSERT OR DELETE"),
         _locked("object_lock", _ANY, "name"),
+        _locked("worker", "UPDATE OF doomed", "processor"),
+        _locked("call", "DELETE", "processor"),
     ),
     "flowctl_links": (
         _Trigger("socket", "AFTER DELETE OR UPDATE OF network, name", "flowctl_check_links()"),
@@ -317,6 +335,11 @@ _TRIGGERS = {
     "flowctl_embedded": (
         _Trigger("network", "AFTER DELETE OR UPDATE OF name", "flowctl_check_embedded()"),
         _Trigger("processor", "AFTER UPDATE OF name", "flowctl_check_embedded()"),
+    ),
+    "flowctl_renamed": (
+        _Trigger(
+            "network", "AFTER UPDATE OF name", "flowctl_follow_network()", "OLD.name <> NEW.name"
+        ),
     ),
     "flowctl_locks_value": (_locked("secret", "UPDATE")._replace(condition=_SAME_KEY),),
     "flowctl_history": (

@@ -48,14 +48,18 @@ class Accounts(Repository):
 
     def limits(self) -> tuple[str, ...]:
         """Return the networks that the present account is limited to; empty means all."""
-        account = self.current()
+        account = self.cached and self.current()
         return account.networks if account else ()
 
     @cached_property
+    def cached(self) -> Account | None:
+        """The present account as it was at the first use; its rights may have changed since."""
+        return self.current() if self._is_served else None
+
+    @property
     def current_name(self) -> str:
         """The name of the present account, read once; empty without one."""
-        account = self.current()
-        return account.name if account else ""
+        return self.cached.name if self.cached else ""
 
     @writing
     def locked(self, work: Callable[[], T]) -> T:

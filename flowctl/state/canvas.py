@@ -112,7 +112,7 @@ class Canvases(CommitRepository, Outbox):
         if ended := begun - {launch.canvas.id for launch in launches}:
             forget_canvases(self.database, sorted(ended))
         self._settle(turn, told)
-        self._work_off(turn)
+        self._work_off(turn, {launch.canvas.id: launch.canvas for launch in launches})
         self._write(turn)
         follow: dict[CallId, list[Outgoing]] = defaultdict(list)
         for cause, outgoing in turn.outgoing:
@@ -195,12 +195,13 @@ class Canvases(CommitRepository, Outbox):
         trees = self._trees(flags)
         return {id_: (trees[id_], flag) for id_, flag in flags.items()}
 
-    def _work_off(self, turn: CanvasChanges) -> None:
+    def _work_off(self, turn: CanvasChanges, begun: dict[CallId, Canvas]) -> None:
         """Complete full lists until none leads to another."""
         self._write_nodes(turn)
         while turn.arrivals:
             arrivals, turn.arrivals = turn.arrivals, defaultdict(list)
-            trees = self._trees({canvas for canvas, _ in arrivals})
+            # A sender whose payloads are hidden would read its canvas without the arguments.
+            trees = begun | self._trees({canvas for canvas, _ in arrivals} - begun.keys())
             for (canvas, path), cause in self._fill(arrivals):
                 bodies = self._drain(canvas, path)
                 turn.follow(

@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from flowctl.state.account_payloads import PARTLY_VISIBLE
 from flowctl.state.account_rules import RULES
 from flowctl.state.database import Repository, snapshot
 from flowctl.state.dump_format import FORMAT, End, Header, TableHeader
@@ -71,8 +72,9 @@ class Excerpts(Repository):
 
     def _excerpt(self, table: type[Table], hidden: Sequence[str]) -> TableExcerpt:
         name, fields = table_name(table), table._meta.columns  # noqa: SLF001
-        columns = ", ".join("''" if column in hidden else f'"{column}"' for column in fields)
-        select = f'SELECT {columns} FROM "{name}"'
+        empty = set(hidden) - {PARTLY_VISIBLE.get(name)}
+        columns = ", ".join("''" if column in empty else f'"t"."{column}"' for column in fields)
+        select = f'SELECT {columns} FROM "{name}" AS "t"'
         newest = f'ORDER BY "{_NEWEST[name]}" DESC' if name in _NEWEST else ""
         # Events of kind `batch` describe many calls, with their data.
         listed = "WHERE kind <> 'batch'" if name == "event" else ""

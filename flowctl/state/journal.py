@@ -142,7 +142,9 @@ class Journal(Repository):
     def _add(self, entry: Entry, trash: Trash | None) -> int:
         self._insert(entry)
         query = JournalRow.select(JournalRow.id).order_by(JournalRow.id.desc()).limit(1)
-        number = int(self.database.rows(query.where(JournalRow.batch == entry.batch))[0][0])
+        number = int(
+            self.database.unlimited.rows(query.where(JournalRow.batch == entry.batch))[0][0]
+        )
         if entry.undoes:
             undone = number if entry.action == "undo" else 0
             update(self.database, JournalRow, [JournalRow.id == entry.undoes], undone_by=undone)
@@ -352,7 +354,7 @@ class Journal(Repository):
         if found is None:
             return None
         if found.locked_by != who:
-            refuse(self.database, [found], force=force)
+            refuse(self.database, [found], who, force=force)
         remove_lock(self.database, network, processor)
         bump_revision(self.database)
         return found

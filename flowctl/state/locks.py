@@ -11,16 +11,13 @@ from typing import Any
 import msgspec
 
 from flowctl.errors import Refused
-from flowctl.model.access import Right, Role
+from flowctl.model.access import Right, Role, Token
 from flowctl.model.journal import Difference, Entry
 from flowctl.model.locks import Lock
-from flowctl.model.naming import DEAD
+from flowctl.model.naming import DEAD, TRASH
 from flowctl.state.database import Database
 from flowctl.state.rows import delete, exactly, insert, load, select, within
-from flowctl.state.tables import ObjectLockRow, PlugRow, SocketRow
-
-_DISCARDING = frozenset({"purge", "remove"})
-"""Actions on queues that count as changes; other ones only send messages."""
+from flowctl.state.tables import ObjectLockRow, PlugRow, SocketRow, TokenRow
 
 
 def locks(database: Database, network: str = "") -> list[Lock]:
@@ -61,18 +58,18 @@ def refuse_locked(
     others = [lock for lock in held if lock.locked_by != entry.who]
     if not others or entry.action == "unlock":  # which compares the owner itself
         return
-    network, processors = _concerned(database, entry, changed)
+    concerned = _concerned(database, entry, changed)
     broken = [
         lock
         for lock in others
-        if lock.network == network and (not lock.name or lock.name in processors)
+        if lock.network in concerned and (not lock.name or lock.name in concerned[lock.network])
     ]
     if broken:
-        refuse(database, broken)
+        refuse(database, broken, entry.who)
 
 
-def refuse(database: Database, broken: Sequence[Lock], *, force: bool = False) -> None:
-    """Refuse a change that these locks of others prevent, except to accounts that administer flowctl.
+def refuse(database: Database, broken: Sequence[Lock], who: str, *, force: bool = False) -> None:
+    """Refuse a change that these locks of others prevent, except to accounts and tokens of administrators.
 
     `force` permits it where people share an account, so that there is no administrator, and to the HTTP API,
     which has checked the right of the token.
@@ -83,7 +80,10 @@ def refuse(database: Database, broken: Sequence[Lock], *, force: bool = False) -
     from flowctl.state.accounts import Accounts  # only now: most changes need no accounts
 
     account = Accounts(database).current()
-    if account is None or account.role is Role.API:
+    is_server = account is None or account.role is Role.API or account.may(Right.ADMINISTER)
+    if is_server and (token := _token(database, who)):
+        is_permitted = token.role is Role.ADMIN
+    elif account is None or account.role is Role.API:
         is_permitted = force
     else:
         is_permitted = Right.ADMINISTER in account.rights
@@ -98,21 +98,25 @@ def refuse(database: Database, broken: Sequence[Lock], *, force: bool = False) -
     )
 
 
+def _token(database: Database, who: str) -> Token | None:
+    """Return the token that has this name in the history."""
+    tokens = load(database.unlimited, Token, TokenRow, TokenRow.name == who.partition(" ")[0])
+    return next((token for token in tokens if token.author == who), None)
+
+
 def _concerned(
     database: Database, entry: Entry, changed: Sequence[Difference]
-) -> tuple[str, set[str]]:
-    """Return the network and the processors that a change concerns; no network if it concerns none."""
+) -> dict[str, set[str]]:
+    """Return the networks that a change concerns, each with its processors that it concerns."""
     named = [name.partition("/")[::2] for name in entry.objects]
-    queues = [name for kind, name in named if kind == "queue"]
-    if queues:
-        if entry.action not in _DISCARDING:
-            return "", set()
-        return queues[0].partition(".")[0], _consumers(database, queues[0])
-    # New workers for the same recipe are no difference.
-    restarted = {name for kind, name in named if kind == "processor" and not entry.undoes}
-    if not changed and not restarted and not any(kind == "secret" for kind, _ in named):
-        return "", set()
-    return entry.network, restarted.union(*map(_processors, changed))
+    found: dict[str, set[str]] = {}
+    for queue in (name for kind, name in named if kind == "queue"):
+        found.setdefault(queue.partition(".")[0], set()).update(_consumers(database, queue))
+    # New workers for the same recipe are no difference, nor are changes of calls.
+    others = {name for kind, name in named if kind == "processor" and not entry.undoes}
+    if changed or others or any(kind == "secret" for kind, _ in named):
+        found.setdefault(entry.network, set()).update(others, *map(_processors, changed))
+    return found
 
 
 def _processors(changed: Difference) -> set[str]:
@@ -134,6 +138,8 @@ def _processors(changed: Difference) -> set[str]:
 
 def _consumers(database: Database, queue: str) -> set[str]:
     """Return the processors whose messages a queue contains."""
+    origin, _, number = queue.rpartition(TRASH)
+    queue = origin if "." in origin and "." not in number else queue
     direct = select(database, [SocketRow.processor], SocketRow.queue == queue.removesuffix(DEAD))
     own = PlugRow.network == queue.partition(".")[0]
     carried = select(database, [PlugRow.source, PlugRow.target], own, PlugRow.queue == queue)

@@ -7,7 +7,7 @@ from msgspec import structs
 from flowctl.errors import Conflict, NotFound
 from flowctl.model.access import Token
 from flowctl.state.database import Repository, reading, writing
-from flowctl.state.rows import delete, insert, load
+from flowctl.state.rows import delete, insert, load, update
 from flowctl.state.tables import TokenRow
 
 
@@ -34,6 +34,16 @@ class Tokens(Repository):
         if load(self.database, Token, TokenRow, TokenRow.name == token.name):
             raise Conflict(f"token {token.name} already exists", remedy="choose another name")
         insert(self.database, TokenRow, [structs.asdict(token) | {"digest": digest}])
+
+    @writing
+    def follow_network(self, old: str, new: str) -> None:
+        """Limit the tokens of a renamed network to its new name."""
+        for token in load(self.database.unlimited, Token, TokenRow):
+            if old in token.networks:
+                names = dict.fromkeys(new if name == old else name for name in token.networks)
+                update(
+                    self.database, TokenRow, [TokenRow.name == token.name], networks=tuple(names)
+                )
 
     @writing
     def delete(self, name: str) -> None:

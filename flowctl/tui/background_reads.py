@@ -17,7 +17,7 @@ from functools import partial
 from queue import SimpleQueue
 from typing import Any
 
-from flowctl.errors import FlowError, NotFound, Unavailable
+from flowctl.errors import Denied, FlowError, NotFound, Unavailable
 from flowctl.services.control import Control
 
 Opener = Callable[[], AbstractContextManager[Control]]
@@ -228,4 +228,4 @@ class Unexpected(FlowError):
 
 def is_outage(error: FlowError | None) -> bool:
     """Return whether a server did not respond."""
-    return isinstance(error, Unavailable)
+    return isinstance(error, Unavailable) and not isinstance(error, Denied)

@@ -20,6 +20,7 @@ from flowctl.model.joining import Arrival, Slot
 from flowctl.model.locks import Lock
 from flowctl.model.states import CallStatus, Desired
 from flowctl.services import (
+    call_changes,
     calls,
     cancellations,
     canvases,
@@ -269,7 +270,7 @@ def test_a_canvas_may_end_when_it_is_sent(home: Home, body: bytes, status: CallS
         program = Segment(step=Step(socket="store.save"), size=1)
         (id_,) = canvases.send(control, program, [Payload(body=body)], network="free")
         assert calls.find(control, id_).status is status
-        assert calls.delete(control, CallFilter(run_id=id_)) == 1
+        assert call_changes.delete(control, CallFilter(run_id=id_)) == 1
 
 
 def test_operators_cancel_what_waits(home: Home) -> None:

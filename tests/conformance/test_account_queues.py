@@ -27,6 +27,7 @@ PEOPLE = {
     "viewer": {"role": Role.VIEWER},
     "sender": {"role": Role.VIEWER, "granted": (Right.SEND,)},
     "developer": {"role": Role.DEVELOPER, "networks": ("shop",)},
+    "coder": {"role": Role.DEVELOPER, "networks": ("shop",), "revoked": (Right.OPERATE,)},
     "operator": {"role": Role.OPERATOR},
     "guest": {"role": Role.OPERATOR, "networks": ("shop",)},
     "blind": {"role": Role.OPERATOR, "hides_payloads": True},
@@ -45,20 +46,23 @@ REQUESTS = {
     ("purge", PARSE): "admin api",
     ("purge", f"{PARSE}.dead"): "admin api",
     ("remove", PARSE): "admin api",
-    # As `flowctl errors rm` and `flowctl queue move` do.
-    ("remove", f"{PARSE}.dead"): OPERATORS,
-    ("move", PARSE, STORE): OPERATORS,
+    ("remove", f"{PARSE}.dead"): "admin api",
+    ("remove", f"{STORE}.dead"): OPERATORS,
+    ("move", PARSE, STORE): "admin api",
+    ("move", f"{PARSE}.trash.0123abcd", PARSE): "admin api",
+    ("move", f"{STORE}.dead", STORE): f"coder {OPERATORS}",
+    ("empty", f"{PARSE}.trash.0123abcd"): "admin api",
     ("move", PARSE, f"{PARSE}.trash.0123abcd"): "admin api",
     ("move", STORE, OTHER): "operator blind admin api",
-    ("declare", STORE): f"sender {OPERATORS}",
+    ("declare", STORE): f"sender coder {OPERATORS}",
     ("declare", STORE, OTHER): "sender operator blind admin api",
-    ("delete", "shop.gone.x"): "developer admin api",
+    ("delete", "shop.gone.x"): "coder developer admin api",
     ("delete", "shop.gone.x", "orders.gone.x"): "admin api",
     # Its messages would be lost, and the queues of processors are in use.
     ("delete", PARSE): "",
     ("delete", "shop.gone.x", f"{STORE}.dead"): "",
-    ("delete", TRASH): OPERATORS,
-    ("empty", TRASH): OPERATORS,
+    ("delete", TRASH): f"coder {OPERATORS}",
+    ("empty", TRASH): f"coder {OPERATORS}",
     ("empty", TRASH, "shop.gone.x"): "",
 }
 """Requests, with the accounts that may make them. The processor `parse` is locked by another person."""
@@ -158,16 +162,16 @@ def test_removing_messages_is_in_the_history(team: Team) -> None:
     team.sql(OWNER, "DELETE FROM journal")
     begun = Entry(
         at=stores.NOON, who="", face="cli", command="", batch="1", action="move", network="shop",
-        objects=(f"queue/{PARSE}", f"queue/{STORE}"), shift=Shift(source=PARSE, target=STORE),
+        objects=(f"queue/{OTHER}", f"queue/{STORE}"), shift=Shift(source=OTHER, target=STORE),
     )  # fmt: skip
     with team.store("queues_operator") as store:
         number = store.journal.add(begun)
-        request(store, "move", PARSE, STORE)
+        request(store, "move", OTHER, STORE)
         store.journal.settle(number, "1 message moved")
-        request(store, "move", STORE, PARSE)  # undoes it
+        request(store, "move", STORE, OTHER)  # undoes it
         request(store, "move", f"{STORE}.dead", STORE)
         assert actions() == ["move"]
-        request(store, "move", PARSE, STORE)
+        request(store, "move", OTHER, STORE)
         request(store, "move", "shop.trash.incoming", STORE)  # a processor with this name
         request(store, "purge", STORE)
         assert actions() == ["move", "sql", "sql", "sql"]

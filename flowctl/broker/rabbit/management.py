@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any
 from urllib.parse import quote, unquote, urlsplit
 
@@ -137,6 +138,18 @@ class RabbitAccounts:
         tags = [_MARK, *([_ADMINISTRATOR] if granted.is_administrator else [])]
         self._put_user(account.name, login, tags)
         self._permit(account.name, **{key: getattr(granted, key) for key in _PATTERNS})
+
+    def outdated(self, accounts: Iterable[Account]) -> list[str]:
+        """Return the accounts that have other permissions here than they should; those without any are omitted."""
+        rows = self._ask("GET", "vhosts", self._vhost, "permissions") or []
+        present = {row["user"]: [row[key] for key in _PATTERNS] for row in rows}
+        return [
+            account.name
+            for account in accounts
+            if account.name in present
+            and present[account.name]
+            != [getattr(permissions_of(account), key) for key in _PATTERNS]
+        ]
 
     def tags_of(self, name: str) -> list[str]:
         """Return the tags of any user.

@@ -13,6 +13,7 @@ from flowctl.model.call_queries import CallFilter
 from flowctl.model.states import Desired
 from flowctl.presenters import kinds
 from flowctl.services import (
+    call_changes,
     calls,
     change_log,
     fleet,
@@ -64,7 +65,7 @@ CHANGES: list[tuple[Role, Act]] = [
     (Role.OPERATOR, lambda control: processors.scale(control, "shop/parse", "+1")),
     (Role.OPERATOR, lambda control: processors.restart(control, "shop/parse")),
     (Role.OPERATOR, lambda control: queues.purge(control, "shop.parse.rows")),
-    (Role.OPERATOR, lambda control: calls.delete(control, CallFilter(network="shop"))),
+    (Role.OPERATOR, lambda control: call_changes.delete(control, CallFilter(network="shop"))),
     (Role.OPERATOR, trash.empty),
     (Role.OPERATOR, drain),
     (Role.DEVELOPER, remove),

@@ -1,0 +1,383 @@
+"""Each operation of the table respects rights and locks and is in the history, for tokens as for accounts."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from dataclasses import dataclass
+from itertools import count
+from typing import Any
+
+import pytest
+from msgspec import structs
+
+from flowctl.errors import Denied, NotFound, Refused
+from flowctl.model.access import RIGHTS, Right, Role
+from flowctl.model.call_queries import CallFilter
+from flowctl.model.ids import new_id
+from flowctl.model.naming import DEAD
+from flowctl.model.reports import WorkerBeat
+from flowctl.model.retention import Age
+from flowctl.model.states import AgentStatus, CallStatus, Desired, WorkerStatus
+from flowctl.presenters import kinds
+from flowctl.recipe.parse import parse
+from flowctl.services import (
+    call_changes,
+    cancellations,
+    fleet,
+    locks,
+    network_requests,
+    processors,
+    queued,
+    queues,
+    recipes,
+    renaming,
+    replays,
+    retention,
+    tokens,
+    trash,
+    undo,
+)
+from flowctl.services.control import Control, open_control
+from flowctl.services.operations import OPERATIONS, find
+from flowctl.settings import load
+from tests import stores
+from tests.accounts import OWNER, Team
+from tests.servers.postgres import PostgresServer
+
+pytestmark = pytest.mark.postgres
+
+ROLES = (Role.VIEWER, Role.OPERATOR, Role.DEVELOPER, Role.ADMIN)
+RECIPE = """
+version: 1
+network: {name}
+processors:
+  parse:
+    source: {{code: "def rows(x): return x"}}
+    sockets: {{rows: rows, spare: rows}}
+    concurrency: 2
+  store:
+    source: {{code: "def save(x): return x"}}
+    sockets: {{save: save}}
+plugs: [parse.rows -> store.save]
+deployments:
+  fixed: {{processor: parse, agent: host, concurrency: 1}}
+"""
+_NUMBERS = count()
+
+
+class Shop:
+    """A new network whose processor `parse` has a worker, a message, a dead letter and a running call."""
+
+    def __init__(self, owner: Control) -> None:
+        self.owner, self.name = owner.acting("cli"), f"shop{next(_NUMBERS)}"
+        name, store = self.name, owner.store
+        self.queue, self.agent = f"{name}.parse.rows", f"{name}-host"
+        self.failed, self.running, self.waiting = new_id(), new_id(), new_id()
+        recipe = recipes.from_spec(parse(RECIPE.format(name=name)))
+        recipes.apply(self.owner, recipes.plan(self.owner, recipe))
+        processors.scale(self.owner, f"{name}/parse", "3")
+        stores.beat(store, "host")
+        stores.beat(store, self.agent, status=AgentStatus.STOPPED)
+        beat = WorkerBeat(
+            name=f"{name}-worker", network=name, deployment="fixed", agent="host", processor="parse",
+            pid=7, executors=1, busy=0, restarts=0, cpu_percent=0.0, memory=1, commit="", reason="",
+            status=WorkerStatus.RUNNING,
+        )  # fmt: skip
+        store.fleet.beat_worker(beat)
+        failed = stores.finished(self.failed, network=name, status=CallStatus.FAILED)
+        store.traffic.commit([failed])
+        running = stores.call(
+            self.running, network=name, run_id=self.running, status=CallStatus.RUNNING, finished_at=None
+        )  # fmt: skip
+        store.traffic.begun([running])
+        queues.ensure(owner, [self.queue, self.queue + DEAD])
+        letter = stores.outgoing(self.failed, self.queue + DEAD)
+        owner.broker.publish([stores.outgoing(self.waiting, self.queue), letter])
+
+    def state(self) -> Any:
+        """Return everything that an operation could change."""
+        store = self.owner.store
+        return (
+            store.revision(),
+            store.journal.entries(limit=1),
+            store.journal.trash(),
+            store.traffic.calls(CallFilter(network=self.name)),
+            self.owner.broker.depth([self.queue, self.queue + DEAD]),
+        )
+
+
+@dataclass(frozen=True)
+class Case:
+    """One use of an operation on a `Shop`."""
+
+    right: Right
+    act: Callable[[Control, Shop], object]
+    prepare: Callable[[Shop], object] = bool
+    is_locked: bool = True
+    """Whether a lock of the processor prevents it."""
+
+
+def pause(shop: Shop) -> None:
+    network_requests.request(shop.owner, shop.name, "pause")
+
+
+def stop(shop: Shop) -> None:
+    network_requests.request(shop.owner, shop.name, "stop")
+
+
+def drain(shop: Shop) -> None:
+    fleet.request_agent(shop.owner, shop.agent, Desired.PAUSED)
+
+
+def purge(shop: Shop) -> None:
+    queues.purge(shop.owner, shop.queue)
+
+
+def clear(shop: Shop) -> None:
+    for queue in (shop.queue, shop.queue + DEAD):
+        shop.owner.broker.purge(queue)
+
+
+SEND, OPERATE, DEVELOP = Right.SEND, Right.OPERATE, Right.DEVELOP
+ADDRESSES = {
+    "network": "{0.name}", "processor": "{0.name}/parse", "socket": "{0.name}/parse.spare",
+    "plug": "{0.name}/parse.rows-store.save", "deployment": "{0.name}/fixed", "queue": "{0.queue}",
+    "agent": "{0.agent}", "worker": "{0.name}-worker", "version": "{0.name}@1", "call": "{0.failed}",
+}  # fmt: skip
+USES: dict[str, dict[str, Any]] = {
+    "scale processor": {"right": OPERATE, "argument": "4"},
+    "pause processor": {"right": OPERATE},
+    "resume processor": {"right": OPERATE, "prepare": pause},
+    "restart processor": {"right": OPERATE},
+    "stop processor": {"right": OPERATE},
+    "rename processor": {"right": DEVELOP, "argument": "other"},
+    "copy processor": {"right": DEVELOP, "argument": "other", "is_locked": False},
+    "pause network": {"right": OPERATE},
+    "resume network": {"right": OPERATE, "prepare": pause},
+    "start network": {"right": OPERATE, "prepare": stop},
+    "restart network": {"right": OPERATE},
+    "stop network": {"right": OPERATE},
+    "rename network": {"right": DEVELOP, "argument": "{0.name}b"},
+    "copy network": {"right": DEVELOP, "argument": "{0.name}b", "is_locked": False},
+    "drain agent": {"right": OPERATE, "is_locked": False},
+    "resume agent": {"right": OPERATE, "prepare": drain, "is_locked": False},
+    "stop agent": {"right": OPERATE, "is_locked": False},
+    "forget agent": {"right": OPERATE, "is_locked": False},
+    "kill worker": {"right": OPERATE},
+    "restore version": {"right": DEVELOP},
+    "cancel call": {"right": SEND, "address": "{0.running}"},
+    "purge queue": {"right": OPERATE},
+    "requeue queue": {"right": OPERATE, "address": "{0.queue}.dead"},
+    "move queue": {"right": OPERATE, "argument": "{0.name}.store.save"},
+    "delete network": {"right": DEVELOP, "prepare": clear},
+    "delete processor": {"right": DEVELOP, "prepare": clear},
+    "delete socket": {"right": DEVELOP},
+    "delete plug": {"right": DEVELOP},
+    "delete deployment": {"right": DEVELOP},
+    "delete call": {"right": OPERATE},
+}
+"""How each operation of the table is used; one for queues also finds them by their socket or plug."""
+
+
+def case_of(name: str, *, address: str = "", argument: str = "", **options: Any) -> Case:
+    verb, kind = name.split()
+
+    def act(control: Control, shop: Shop) -> object:
+        target = (address or ADDRESSES[kind]).format(shop)
+        return find(verb, kind).run(control, target, argument.format(shop))
+
+    return Case(act=act, **options)
+
+
+def failure(shop: Shop) -> list[Any]:
+    return [shop.owner.store.traffic.call(shop.failed)]
+
+
+def undo_last(control: Control, shop: Shop) -> None:
+    entries = shop.owner.store.journal.entries(network=shop.name)
+    undo.undo(control, next(entry.id for entry in entries if entry.shift))
+
+
+CASES = {name: case_of(name, **use) for name, use in USES.items()} | {
+    "errors rm": Case(OPERATE, lambda control, shop: replays.remove(control, failure(shop))),
+    "errors retry": Case(OPERATE, lambda control, shop: replays.retry(control, failure(shop))),
+    "cancel run": Case(SEND, lambda control, shop: cancellations.request_run(control, shop.running)),
+    "cancel queued": Case(SEND, lambda control, shop: cancellations.request(control, shop.waiting)),
+    "delete calls": Case(
+        OPERATE, lambda control, shop: call_changes.delete(control, CallFilter(network=shop.name))
+    ),
+    "gc calls": Case(
+        OPERATE,
+        lambda control, shop: retention.collect_now(control, [Age(kind="calls", seconds=1)], shop.name),
+    ),
+    "queue rm": Case(OPERATE, lambda control, shop: queues.remove(control, shop.queue, [shop.waiting])),
+    "queue trash": Case(OPERATE, lambda control, _: trash.empty(control), purge),
+    "undo purge": Case(OPERATE, undo_last, purge),
+}  # fmt: skip
+"""Also the changes that only the command line offers."""
+
+
+class People:
+    """An account and a token of each role; the tokens use the account of the HTTP API."""
+
+    def __init__(self, team: Team, open_as: Callable[[str], Control]) -> None:
+        self.team, self.open_as, self.owner = team, open_as, open_as(OWNER)
+        team.add("may_api", Role.API)
+        self.api = open_as("may_api")
+        self.accounts = {role: self.account(f"may_{role}", role) for role in ROLES}
+        self.tokens = {role: self.token(str(role), role) for role in ROLES}
+        self.coder = self.account("may_coder", Role.DEVELOPER, revoked=(OPERATE, SEND))
+
+    def account(self, name: str, role: Role, **fields: Any) -> Control:
+        """Add an account and return its control."""
+        self.team.add(name, role, **fields)
+        return self.open_as(name).acting("cli")
+
+    def token(self, name: str, role: Role, *networks: str) -> Control:
+        """Add a token and return its control."""
+        return self.api.limited(tokens.add(self.owner, name, role, networks)[0]).acting("ui")
+
+
+@pytest.fixture(scope="module")
+def people(
+    shared_postgres: PostgresServer, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[People]:
+    team, home = Team(shared_postgres), str(tmp_path_factory.mktemp("rights"))
+    with ExitStack() as stack:
+        stack.callback(team.close)
+
+        def open_as(name: str) -> Control:
+            settings = load({"FLOWCTL_HOME": home, "FLOWCTL_STATE": team.url(name)})
+            settings.paths.make()
+            return stack.enter_context(open_control(settings))
+
+        yield People(team, open_as)
+
+
+@pytest.fixture
+def shop(people: People) -> Shop:
+    people.team.sql(OWNER, "DELETE FROM network; DELETE FROM trash")
+    return Shop(people.owner)
+
+
+def test_every_operation_has_a_case() -> None:
+    assert {id(find(*name.split())) for name in USES} == set(map(id, OPERATIONS))
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_rights_locks_and_history(people: People, shop: Shop, name: str) -> None:
+    case = CASES[name]
+    role = next(role for role in ROLES if case.right in RIGHTS[role])
+    weaker = ROLES[ROLES.index(role) - 1]
+    case.prepare(shop)
+    locks.lock(shop.owner, "processor", f"{shop.name}/parse", "audit")
+    before = shop.state()
+    others = [] if case.right is DEVELOP else [people.coder]
+    for control in (people.accounts[weaker], people.tokens[weaker], *others):
+        with pytest.raises(Denied):
+            case.act(control, shop)
+    for control in (people.accounts[role], people.tokens[role]) if case.is_locked else ():
+        with pytest.raises(Refused, match=r"is locked by .*: audit"):
+            case.act(control, shop)
+    assert shop.state() == before
+    if case.is_locked:
+        locks.unlock(shop.owner, "processor", f"{shop.name}/parse")
+    second = Shop(people.owner)
+    for control, target in ((people.accounts[role], shop), (people.tokens[role], second)):
+        if target is second:
+            case.prepare(second)
+        (last,) = people.owner.store.journal.entries(limit=1)
+        case.act(control, target)
+        added = [entry for entry in people.owner.store.journal.entries() if entry.id > last.id]
+        assert {(entry.who, entry.face == "sql") for entry in added} == {(control.who, False)}
+        assert all(entry.result for entry in added)
+
+
+def test_administrators_ignore_locks(people: People, shop: Shop) -> None:
+    locks.lock(shop.owner, "network", shop.name)
+    for control in (people.accounts[Role.ADMIN], people.tokens[Role.ADMIN]):
+        processors.scale(control, f"{shop.name}/parse", "+1")
+    assert processors.find(shop.owner, f"{shop.name}/parse").spec.cpus == 5
+
+
+def test_tokens_do_not_get_the_rights_of_an_administrator_who_serves_them(
+    people: People, shop: Shop
+) -> None:
+    locks.lock(shop.owner, "network", shop.name)
+    token = people.tokens[Role.OPERATOR].token
+    assert token is not None
+    with pytest.raises(Refused, match="is locked"):
+        processors.scale(people.accounts[Role.ADMIN].limited(token).acting("ui"), "parse", "4")
+
+
+def test_a_change_without_effect_needs_the_right(people: People, shop: Shop) -> None:
+    for control in (people.accounts[Role.VIEWER], people.tokens[Role.VIEWER]):
+        with pytest.raises(Denied, match="operate"):
+            processors.scale(control, f"{shop.name}/parse", "3")
+
+
+def test_only_operators_read_messages(people: People, shop: Shop) -> None:
+    blind = people.account("may_blind", Role.ADMIN, hides_payloads=True)
+    for control in (people.accounts[Role.VIEWER], people.tokens[Role.VIEWER], people.coder, blind):
+        with pytest.raises(Denied):
+            queues.peek(control, shop.queue)
+        with pytest.raises(Denied):
+            list(queues.browse(control, shop.queue))
+        with pytest.raises(NotFound, match=shop.waiting):
+            queued.find(control, shop.waiting)
+        assert shop.waiting[:8] not in repr(kinds.sheet(control, "queue", shop.queue))
+    for control in (people.accounts[Role.OPERATOR], people.tokens[Role.OPERATOR]):
+        assert queued.find(control, shop.waiting).given is not None
+        assert shop.waiting[:8] in repr(kinds.sheet(control, "queue", shop.queue))
+
+
+@pytest.mark.parametrize("name", ["cancel queued", "delete call", "queue trash"])
+def test_users_of_some_networks_need_not_select_one(people: People, shop: Shop, name: str) -> None:
+    second, foreign = Shop(people.owner), Shop(people.owner)
+    networks = (shop.name, second.name)
+    account = people.account(f"may_{shop.name}", Role.OPERATOR, networks=networks)
+    token = people.token(shop.name, Role.OPERATOR, *networks)
+    purge(foreign)
+    for control, target in ((account, shop), (token, second)):
+        CASES[name].prepare(target)
+        CASES[name].act(control, target)
+    assert [item.origin for item in people.owner.store.journal.trash()] == [foreign.queue]
+
+
+def test_a_granted_right_applies_at_once(people: People, shop: Shop) -> None:
+    control = people.account("may_later", Role.VIEWER)
+    with pytest.raises(Denied):
+        control.may_write(SEND, shop.name)
+    account = people.team.owner.accounts.find("may_later")
+    assert account is not None
+    people.team.owner.accounts.update(structs.replace(account, granted=(SEND,)))
+    control.may_write(SEND, shop.name)
+
+
+def test_operators_undo_their_locks(people: People, shop: Shop) -> None:
+    for control in (people.accounts[Role.OPERATOR], people.tokens[Role.OPERATOR]):
+        locks.lock(control, "processor", f"{shop.name}/parse")
+        undo.undo(control)
+        assert not people.owner.store.journal.locks()
+
+
+@pytest.mark.parametrize("renamer", ["owner", "account", "token"])
+def test_tokens_and_accounts_follow_a_renamed_network(
+    people: People, shop: Shop, renamer: str
+) -> None:
+    other, store = Shop(people.owner).name, people.owner.store
+    people.account(shop.name, Role.VIEWER, networks=(shop.name, other))
+    people.token(shop.name, Role.VIEWER, shop.name)
+    developers = {"account": people.accounts, "token": people.tokens}
+    control = developers[renamer][Role.DEVELOPER] if renamer in developers else shop.owner
+
+    def limits() -> list[set[str]]:
+        found = [*store.accounts.listed(), *store.tokens.listed()]
+        return [set(item.networks) for item in found if item.name == shop.name]
+
+    left = renaming.rename_network(control, shop.name, "market")
+    assert limits() == [{"market", other}, {"market"}]
+    assert ("flowctl user update" in left) is (renamer != "owner")
+    undo.undo(control)
+    assert limits() == [{shop.name, other}, {shop.name}]
