@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import logging
+import os
 import signal
 import sys
 from collections.abc import Iterator
@@ -107,6 +108,8 @@ def shared_postgres() -> Iterator[postgres.PostgresServer]:
     server = postgres.PostgresServer()
     try:
         server.start()
+        if access := os.environ.get("POSTGRES_ACCESS"):
+            server.restrict(is_pooled=access == "pooled")
         yield server
     finally:
         server.close()

@@ -18,6 +18,7 @@ from pathlib import Path
 from threading import Event
 from typing import Any
 
+from tests.servers.pgbouncer import PgBouncer
 from tests.servers.ports import free_port
 
 _GUARDIAN = """
@@ -34,6 +35,8 @@ rm -rf "$1" &
 
 def programs() -> Path | None:
     """Return the folder of the newest server programs on this machine."""
+    if prefix := os.environ.get("SERVER_PROGRAMS"):
+        return Path(prefix, "bin")
     found = sorted(Path("/usr/lib/postgresql").glob("*/bin/postgres"), key=_version)
     if found:
         return found[-1].parent
@@ -72,6 +75,9 @@ class PostgresServer:
         self.port = free_port()
         self._careful = careful
         self._names = count(1)
+        self._owner = "flow"
+        self._poolers: list[PgBouncer] = []
+        self._client_port = self.port
         self._as: dict[str, Any] = {}
         if os.getuid() == 0:
             self._as = {"user": "postgres", "group": "postgres", "extra_groups": []}
@@ -117,8 +123,20 @@ class PostgresServer:
     def database(self) -> str:
         """Make an empty database and return its URL."""
         name = f"flow{next(self._names)}"
-        self.query(f"CREATE DATABASE {name}")
-        return self.url_of(name)
+        self.query(f"CREATE DATABASE {name} OWNER {self._owner}")
+        return f"postgresql://{self._owner}@127.0.0.1:{self._client_port}/{name}"
+
+    def restrict(self, *, is_pooled: bool) -> None:
+        """Give later databases to an owner who is no superuser, as managed servers do."""
+        self._owner = "tenant"
+        self.query(f"CREATE ROLE {self._owner} LOGIN CREATEROLE")
+        if is_pooled:
+            self._client_port = self.start_pooler()
+
+    def start_pooler(self, *, clients: int = 500) -> int:
+        """Start a PgBouncer that ends with this server, and return its port."""
+        self._poolers.append(PgBouncer(self.folder, self.port, "flow", clients=clients))
+        return self._poolers[-1].port
 
     def query(self, sql: str, *, database: str = "postgres") -> str:
         """Execute SQL as the owner of the server and return what psql prints, bare."""
@@ -184,6 +202,8 @@ class PostgresServer:
 
     def close(self) -> None:
         """End the server and remove the folder."""
+        for pooler in self._poolers:
+            pooler.close()
         if self._process is not None and self._process.poll() is None:
             self._end(signal.SIGQUIT)
         assert self._guardian.stdin is not None

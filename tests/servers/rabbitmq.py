@@ -22,7 +22,10 @@ from threading import Event
 
 from tests.servers.ports import free_port
 
-SCRIPTS = Path("/usr/lib/rabbitmq/bin")
+_PREFIX = os.environ.get("SERVER_PROGRAMS")
+"""A conda environment with the server, instead of the packages of the system."""
+SCRIPTS = Path(f"{_PREFIX}/lib/rabbitmq/sbin" if _PREFIX else "/usr/lib/rabbitmq/bin")
+_PATH = (f"{_PREFIX}/lib/erlang/bin:" if _PREFIX else "") + "/usr/sbin:/usr/bin:/sbin:/bin"
 PASSWORD = "s3cret-canary"
 _COOKIE = "FLOWCTLTESTS"
 _PLUGINS = frozenset(
@@ -39,7 +42,7 @@ rm -rf "$1" &
 
 def installed() -> bool:
     """Whether this machine has the programs."""
-    return (SCRIPTS / "rabbitmq-server").exists() and shutil.which("epmd") is not None
+    return (SCRIPTS / "rabbitmq-server").exists() and shutil.which("epmd", path=_PATH) is not None
 
 
 class RabbitServer:
@@ -315,7 +318,7 @@ class RabbitServer:
     def _environment(self) -> dict[str, str]:
         folder = str(self.folder)
         return {
-            "PATH": "/usr/sbin:/usr/bin:/sbin:/bin",
+            "PATH": _PATH,
             "LANG": "C.UTF-8",
             "HOME": folder,
             "RABBITMQ_SCRIPTS_DIR": f"{folder}/home/sbin",
