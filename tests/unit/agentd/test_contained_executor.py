@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
+from agentd import linux
 from agentd.containers import setup, waiting
 from agentd.containers.launch import ContainedExecutor
 from agentd.containers.waiting import PreparedContainer, WaitingContainer
@@ -66,7 +67,7 @@ def test_a_start_without_free_descriptors_fails_and_ends(
     def fail(_name: str) -> int:
         raise OSError(errno.EMFILE, "Too many open files")
 
-    monkeypatch.setattr(os, "memfd_create", fail)
+    monkeypatch.setattr(linux, "memfd_create", fail)
     with starting(tmp_path, "exit 0") as executor:
         (frame,) = Reader().feed(executor.link.recv(65536))
     assert frame.kind is Kind.BROKEN

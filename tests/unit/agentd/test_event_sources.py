@@ -1,6 +1,5 @@
 from __future__ import annotations
 
-import os
 import signal
 import sys
 import threading
@@ -9,7 +8,7 @@ from queue import SimpleQueue
 
 import pytest
 
-from agentd import processes
+from agentd import linux, processes
 from agentd.daemon_actions import BuildEnvironment
 from agentd.event_sources import (
     BUILDS_AT_ONCE,
@@ -122,7 +121,7 @@ def test_ends_and_signals_arrive_in_one_queue(tmp_path: Path) -> None:
     watcher.start()
     try:
         pid = processes.spawn([sys.executable, "-S", "-c", ""], {}, tmp_path / "log")
-        pidfd = os.pidfd_open(pid)
+        pidfd = linux.pidfd_open(pid)
         watcher.watch(pidfd, KEY)
         assert told.get(timeout=PATIENCE) == ProcessEnded(KEY)
         assert processes.reap(pidfd) == 0

@@ -17,6 +17,7 @@ from typing import Any
 import pytest
 
 import agentd
+from agentd import linux
 from agentd.worker.frames import Kind, Reader, pack
 from agentd.worker.launch import PROGRAM
 from tests.executors import BASE, Bench, printed, read_all, yields
@@ -716,7 +717,7 @@ def test_it_ends_with_its_parent_even_while_user_code_runs(tmp_path: Path) -> No
     )
     pid = int(done.stdout)
     with contextlib.suppress(ProcessLookupError):
-        fd = os.pidfd_open(pid)
+        fd = linux.pidfd_open(pid)
         assert select.select([fd], [], [], PATIENCE)[0], "the kernel ended it"
         os.close(fd)
 

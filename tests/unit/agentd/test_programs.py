@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from agentd import linux
 from agentd.worker.frames import Frame, Kind, pack
 from tests.executors import Bench, printed
 from tests.inbox import PATIENCE
@@ -99,7 +100,7 @@ def test_a_program_ends_with_its_executor(program: Any) -> None:
     bench = program("sh", "-c", "read line; setsid sleep 300 & echo $$; sleep 300")
     bench.next()
     pid = json.loads(bench.call("any", 1)[-1].body)
-    fd = os.pidfd_open(pid)
+    fd = linux.pidfd_open(pid)
     bench.send(Kind.STOP)
     assert bench.launched.process.wait(PATIENCE) == 0
     assert select.select([fd], [], [], PATIENCE)[0]

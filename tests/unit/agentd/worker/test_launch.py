@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from agentd import linux
 from agentd.worker.frames import Kind, Reader, pack
 from agentd.worker.launch import Launched, clean_environment, find_group, kill_group, spawn
 from tests.inbox import PATIENCE, until
@@ -92,7 +93,7 @@ def f(x):
     pids = [int(each) for each in answer.strip("[]").split(",")]
     # For a moment after it has become another program, a process shows no environment.
     until(lambda: set(pids) < find_group(launched.process.pid, launched.token), "all are seen")
-    handles = [os.pidfd_open(pid) for pid in pids]
+    handles = [linux.pidfd_open(pid) for pid in pids]
     assert kill_group(launched.process.pid, launched.token)
     for handle in handles:
         assert select.select([handle], [], [], PATIENCE)[0]
