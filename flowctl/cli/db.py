@@ -159,14 +159,16 @@ def _input(file: str) -> Iterator[BinaryIO]:
 
 @app.command(name="drop", epilog="flowctl db drop")
 def drop(ctx: typer.Context, yes: Yes = False) -> None:
-    """Delete all data: networks, agents, calls and results."""
+    """Delete all data: networks, agents, calls and results. Tables of other applications stay."""
     session = session_of(ctx)
     where = redact(session.settings.state)
-    session.confirm(f"Delete all data in {where}?", yes=yes)
+    session.confirm(f"Delete all data of flowctl in {where}?", yes=yes)
     session.confirm("This cannot be undone. Continue?", yes=yes)
     with _as_it_is(session) as control:
+        had_tables = control.store.schema()[0] > 0
         database.drop(control)
-    _told(session.flags, f"{where} is empty", {"dropped": where})
+    result = "the tables of flowctl were deleted" if had_tables else "flowctl has no tables here"
+    _told(session.flags, f"{where}: {result}", {"dropped": where})
 
 
 def _told(flags: Flags, said: str, document: dict[str, object]) -> None:

@@ -30,6 +30,11 @@ P = ParamSpec("P")
 R = TypeVar("R", bound="Repository")
 CLOCK_INTERVAL = 10.0
 """Seconds after which the next unit of work reads the server's clock again."""
+SCHEMA_VERSION = (
+    "SELECT MAX(version) FROM schema_version"
+    " WHERE EXISTS (SELECT 1 FROM schema_version WHERE name = '0001_ground.sql')"
+)
+"""Finds no version in the table of another application."""
 
 
 class _Session:
@@ -284,7 +289,7 @@ class Database(ProcessBound):
         found = 0
         with suppress(self.driver.errors, AttributeError):
             cursor = session.connection.cursor()
-            cursor.execute("SELECT MAX(version) FROM schema_version")
+            cursor.execute(SCHEMA_VERSION)
             found = cursor.fetchone()[0] or 0
         wanted = self._wanted()
         return None if found == wanted else SchemaMismatch(found, wanted)

@@ -56,6 +56,9 @@ class Rows(NamedTuple):
 class Channel(Protocol):
     """A source of notifications; readable when there is one."""
 
+    is_reliable: bool
+    """Whether every notification arrives while it is open."""
+
     def fileno(self) -> int:
         """Return the descriptor to wait on."""
         ...
@@ -80,7 +83,7 @@ class Driver(Protocol):
     errors: type[Exception]
     """The base class of the driver's errors."""
     words: dict[str, str]
-    """The types of columns, for migrations."""
+    """For migrations: the types of columns, and `postgres`, which begins a line that SQLite ignores."""
     has_procedures: bool = False
     """Whether `record_fresh` is supported."""
     has_accounts: bool = False
@@ -201,6 +204,14 @@ class Driver(Protocol):
     def tables(self, cursor: Any) -> set[str]:
         """Return the names of the existing tables."""
         ...
+
+    def columns(self, cursor: Any, table: str) -> list[str]:
+        """Return the names of the columns of a table, in order; none if it does not exist."""
+        ...
+
+    def confine(self, cursor: Any) -> None:
+        """Let names in the present transaction refer only to objects in the schema of flowctl."""
+        return
 
     def verifier(self, cursor: Any, name: str, password: str) -> str:
         """Return what the server stores to check the password of an account."""

@@ -200,10 +200,10 @@ class _Loading:
             self._database.driver.lift_idle_limit(self._database.cursor())
             header = self._reader.header()
             former = None
-            if self._replace:
-                former = restoring.last_numbers(self._database)
-            else:
+            if not self._replace:
                 self._refuse_content()
+            elif self._schema.own_tables():
+                former = restoring.last_numbers(self._database)
             self._schema.drop()
             self._schema.migrate_to(header.schema)
             self._load_tables()
@@ -219,7 +219,7 @@ class _Loading:
 
     def _refuse_content(self) -> None:
         driver = self._database.driver
-        present = driver.tables(self._database.cursor())
+        present = self._schema.own_tables()
         for table in (name for name in map(table_name, ALL) if name not in _SEEDED):
             if (
                 table in present
@@ -273,7 +273,7 @@ class _Loading:
 
     def _check(self, part: TableHeader) -> None:
         """Refuse names that the database does not have: they become part of statements."""
-        if part.table not in self._database.driver.tables(self._database.cursor()):
+        if part.table not in self._schema.own_tables():
             raise self._reader.damaged(f'there is no table "{part.table}"')
         cursor = self._database.execute(f'SELECT * FROM "{part.table}" LIMIT 0')
         if unknown := set(part.columns) - {column[0] for column in cursor.description}:

@@ -18,7 +18,15 @@ import msgspec
 
 from flowctl.errors import SchemaMismatch
 from flowctl.state import canvas_tables, tables, traffic_tables
-from flowctl.state.database import Repository, reading, snapshot, telemetry_writing, writing
+from flowctl.state.database import (
+    SCHEMA_VERSION,
+    Repository,
+    reading,
+    snapshot,
+    telemetry_writing,
+    writing,
+)
+from flowctl.state.drivers import Driver
 from flowctl.state.fields import JsonColumn, micros
 from flowctl.state.tables import Table, table_name
 
@@ -26,6 +34,10 @@ _FILE = re.compile(r"(\d{4})_\w+\.sql")
 _NEEDS = re.compile(r"_needs_(\d{4})\.sql$")
 _FOLDER = Path(__file__).parent / "migrations"
 _VERSIONS = "schema_version"
+_VERSION_COLUMNS = ["version", "name", "applied_at"]
+"""Other applications have a table of this name, too."""
+_TABLE = re.compile(r"CREATE TABLE (\w+)")
+_FUNCTION = re.compile(r"CREATE (?:OR REPLACE )?FUNCTION (\w+\([^)]*\))")
 
 ALL: tuple[type[Table], ...] = tuple(
     table
@@ -93,22 +105,37 @@ class Schema(Repository):
         names = self.database.execute(f"SELECT name FROM {_VERSIONS}").fetchall()
         return all(needs(name) <= wanted() for (name,) in names)
 
+    @snapshot
+    def own_tables(self) -> set[str]:
+        """Return the existing tables that migrations have created; others may have the same names."""
+        return set(self._created(_TABLE)) & self.database.driver.tables(self.database.cursor())
+
+    @snapshot
+    def is_shared(self) -> bool:
+        """Return whether other applications have tables beside those of flowctl."""
+        from flowctl.state import sent_messages
+
+        own = {*self.own_tables(), *sent_messages.tables(self.database), _VERSIONS}
+        return not self.database.driver.tables(self.database.cursor()) <= own
+
     @writing
     def drop(self) -> None:
-        """Drop all tables, and the login roles of accounts."""
-        driver = self.database.driver
-        present = driver.tables(self.database.cursor())
-        if table_name(tables.AccountRow) in present:
-            from flowctl.state import account_sql
+        """Drop the tables and functions that flowctl has created, and the login roles of accounts."""
+        from flowctl.state import account_sql, sent_messages
 
+        if not self._version():
+            return
+        self.database.driver.confine(self.database.cursor())
+        own = self.own_tables()
+        if table_name(tables.AccountRow) in own:
             account_sql.remove(self.database)
-        if present:
-            from flowctl.state import sent_messages
-
-            sent_messages.remove(self.database)
-        for name in (*map(table_name, reversed(ALL)), _VERSIONS):
-            if name in present:
+        sent_messages.remove(self.database)
+        for function in self._created(_FUNCTION):
+            self.database.execute(f"DROP FUNCTION IF EXISTS {function}")
+        for name in map(table_name, reversed(ALL)):
+            if name in own:
                 self.database.execute(f'DROP TABLE "{name}"')
+        self.database.execute(f"DROP TABLE {_VERSIONS}")
 
     @reading
     def revision(self) -> int:
@@ -147,11 +174,13 @@ class Schema(Repository):
         """
         if lock := self.database.driver.migration_lock:
             self.database.execute(lock)
-        self.database.execute(
-            f"CREATE TABLE IF NOT EXISTS {_VERSIONS}"
-            " (version BIGINT PRIMARY KEY, name TEXT NOT NULL, applied_at BIGINT NOT NULL)"
-        )
+        self.database.driver.confine(self.database.cursor())
         present = self._version()
+        if not present:
+            self.database.execute(
+                f"CREATE TABLE {_VERSIONS}"
+                " (version BIGINT PRIMARY KEY, name TEXT NOT NULL, applied_at BIGINT NOT NULL)"
+            )
         if present > wanted():
             raise SchemaMismatch(present, wanted())
         applied = [
@@ -167,18 +196,25 @@ class Schema(Repository):
         return applied
 
     def _version(self) -> int:
-        if _VERSIONS not in self.database.driver.tables(self.database.cursor()):
+        if self.database.driver.columns(self.database.cursor(), _VERSIONS) != _VERSION_COLUMNS:
             return 0
-        (version,) = self.database.execute(f"SELECT MAX(version) FROM {_VERSIONS}").fetchone()
-        return version or 0
+        return self.database.execute(SCHEMA_VERSION).fetchone()[0] or 0
+
+    def _created(self, pattern: re.Pattern[str]) -> list[str]:
+        """Return the tables or functions that the applied migrations have created."""
+        present = self._version()
+        return [
+            found
+            for number, name in migrations()
+            if number <= present
+            for statement in _statements(name, self.database.driver)
+            for found in pattern.findall(statement)
+        ]
 
     def _apply(self, number: int, name: str) -> str:
         driver = self.database.driver
-        text = (_FOLDER / name).read_text()
-        for part in _uncommented(text).split(";"):
-            statement = Template(part).substitute(driver.words)
-            if statement.strip():
-                self.database.execute(statement)
+        for statement in _statements(name, driver):
+            self.database.execute(statement)
         one = driver.parameter
         self.database.execute(
             f"INSERT INTO {_VERSIONS} (version, name, applied_at) VALUES ({one}, {one}, {one})",
@@ -187,5 +223,8 @@ class Schema(Repository):
         return name.removesuffix(".sql")
 
 
-def _uncommented(text: str) -> str:
-    return "\n".join(line for line in text.splitlines() if not line.startswith("--"))
+def _statements(migration: str, driver: Driver) -> list[str]:
+    lines = (_FOLDER / migration).read_text().splitlines()
+    text = "\n".join(line for line in lines if not line.startswith("--"))
+    statements = (Template(part).substitute(driver.words) for part in text.split(";"))
+    return [statement for statement in statements if statement.strip()]

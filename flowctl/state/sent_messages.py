@@ -19,7 +19,9 @@ from flowctl.state.rows import delete, insert, select, server_time, update
 from flowctl.state.tables import AgentRow
 from flowctl.state.traffic_tables import AskRow, LeaseRow
 
-TABLE = "sent_message"
+TABLE = "flowctl_sent_message"
+_FORMER_TABLE = "sent_message"
+"""Its name in earlier versions, which other applications may use as well."""
 _NAME = LeaseRow.name == "backup"
 _BEATS = 15.0
 """Seconds in which a running agent sends a heartbeat."""
@@ -34,7 +36,13 @@ _SQLITE = (
     BEGIN INSERT INTO {TABLE} VALUES ({", ".join(f"OLD.{name}" for name in COLUMNS)}); END""",
 )
 _POSTGRES = (
-    f"CREATE TABLE IF NOT EXISTS {TABLE} AS SELECT {_NAMES} FROM outbox WITH NO DATA",
+    # Without a replica identity, Postgres refuses to delete from a table that is published.
+    f"""DO $$ BEGIN
+        IF to_regclass('{TABLE}') IS NULL THEN
+            CREATE TABLE {TABLE} AS SELECT {_NAMES} FROM outbox WITH NO DATA;
+            ALTER TABLE {TABLE} REPLICA IDENTITY FULL;
+        END IF;
+    END $$""",
     f"DELETE FROM {TABLE}",
     # Accounts that delete from the outbox have no rights to the copies.
     f"""CREATE OR REPLACE FUNCTION flowctl_keep_sent() RETURNS trigger
@@ -140,6 +148,7 @@ class SentMessages(Repository):
         ]
 
     def _execute(self, statements: tuple[str, ...]) -> None:
+        self.database.driver.confine(self.database.cursor())
         if self.database.driver.has_procedures:
             schema = self.database.execute("SELECT quote_ident(current_schema())").fetchone()[0]
             values = {"@schema": schema, "@now": self.database.driver.now}
@@ -149,8 +158,18 @@ class SentMessages(Repository):
             self.database.execute(statement)
 
 
+def tables(database: Database) -> list[str]:
+    """Return the tables that backups have left in the database."""
+    return [
+        name
+        for name in (TABLE, _FORMER_TABLE)
+        if database.driver.columns(database.cursor(), name) == list(COLUMNS)
+    ]
+
+
 def remove(database: Database) -> None:
     """Remove what a backup left in the database."""
-    database.execute(f"DROP TABLE IF EXISTS {TABLE}")
+    for name in tables(database):
+        database.execute(f"DROP TABLE {name}")
     if database.driver.has_procedures:
         database.execute("DROP FUNCTION IF EXISTS flowctl_keep_sent() CASCADE")

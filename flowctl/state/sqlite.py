@@ -59,6 +59,8 @@ class _Connection(sqlite3.Connection):
 class _ChangePipe:
     """A pipe on which other processes of this host announce changes."""
 
+    is_reliable = True
+
     def __init__(self, folder: Path) -> None:
         self._path, self._number = wakeup.open_pipe_in(folder, new_id())
 
@@ -89,6 +91,7 @@ class SqliteDriver(Driver):
         "settled": "",
         "order": "id",
         "fresh": "",
+        "postgres": "--",
     }
     parameter = "?"
 
@@ -124,6 +127,8 @@ class SqliteDriver(Driver):
         connection.gate = Gate(Path(f"{self.path}.turns"))
         connection.inode = self._known = self._inode()
         try:
+            if not connection.execute("PRAGMA page_count").fetchone()[0]:
+                connection.execute("PRAGMA auto_vacuum=INCREMENTAL")  # only before the first write
             connection.execute("PRAGMA journal_mode=WAL")
             connection.execute("PRAGMA foreign_keys=ON")
             connection.execute("PRAGMA cache_size=-8000")
@@ -293,6 +298,12 @@ class SqliteDriver(Driver):
         )
         return {name for (name,) in cursor.fetchall()}
 
+    def columns(self, cursor: Any, table: str) -> list[str]:
+        """Return the names of the columns of a table, in order; none if it does not exist."""
+        return [
+            name for (name,) in cursor.execute("SELECT name FROM pragma_table_info(?)", (table,))
+        ]
+
     def describe(self, cursor: Any) -> str:
         """Return one line that describes this database."""
         (word,) = cursor.execute("PRAGMA quick_check(1)").fetchone()
@@ -310,6 +321,9 @@ def _final(code: int, error: Exception, text: str) -> FlowError:
         return Conflict(text)
     if code in {sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_CORRUPT}:
         return Misconfigured(text, remedy="restore the file from a backup, or move it away")
+    if str(error).endswith("already exists"):
+        remedy = "another application uses this name: set another file in FLOWCTL_STATE"
+        return Conflict(text, remedy=remedy)
     if code == sqlite3.SQLITE_FULL:
         return StateUnavailable(text, remedy="free some disk space")
     if isinstance(error, (sqlite3.DataError, OverflowError)) or code == sqlite3.SQLITE_TOOBIG:

@@ -41,7 +41,7 @@ def _adds(statement: str, tables: set[str], columns: set[tuple[str, str]]) -> bo
     if found := re.match(r"UPDATE (\w+) SET (\w+ =.*)", statement):
         assigned = re.findall(r'(?:^|,) ?"?(\w+)"? ?=', found[2])
         return all((found[1], name) in columns for name in assigned)
-    return False
+    return bool(re.fullmatch(r"\$\{postgres\} ALTER TABLE \w+ REPLICA IDENTITY FULL", statement))
 
 
 def test_a_migration_only_adds_or_names_the_oldest_program_that_can_use_it() -> None:
