@@ -65,7 +65,7 @@ def serve() -> None:
 def _do_first_uses() -> None:
     """Import the modules, analyse the types and write the SQL that a worker needs at its first call."""
     settings = load()
-    with open_control(settings) as control:
+    with open_control(settings, is_worker=True) as control:
         for repository in ("accounts", "events", "fleet", "flows", "held_requests", "traffic"):
             getattr(control.store, repository)
         control.store.prepare_decoders()
@@ -103,7 +103,7 @@ def _begin(
         spare_executor.start(request.python, request.token)
     if settings.shared and is_waiting():
         name = f"{request.agent}.worker.{os.getpid()}"
-        control = stack.enter_context(open_control(settings, name=name))
+        control = stack.enter_context(open_control(settings, name=name, is_worker=True))
         spare.connect(control, is_waiting)
     if not (body := os.read(line, MAX_REQUEST)):
         stack.close()

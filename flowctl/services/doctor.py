@@ -14,11 +14,13 @@ from msgspec import Struct
 
 import flowctl
 from flowctl.errors import FlowError, Unavailable
+from flowctl.formatting import first_of
 from flowctl.model.access import Right, Role
 from flowctl.model.states import GONE, AgentStatus
 from flowctl.planning.shortage import why_forbidden
 from flowctl.services import (
     certificates,
+    connections,
     distribution,
     fleet,
     local_daemons,
@@ -38,6 +40,9 @@ _RENEWAL = timedelta(days=30)
 """Warn of certificates that expire in less time."""
 MOST_TRIED = 10
 """Queues on which the rights at the broker are tried."""
+_SILENCE = timedelta(seconds=15)
+"""Time without a heartbeat after which an agent is reported."""
+_SILENT = (AgentStatus.SUSPECT, AgentStatus.LOST)
 _SKEW = 5.0
 """Maximum seconds that a heartbeat may be in the future."""
 
@@ -154,6 +159,17 @@ def _database(control: Control) -> Iterator[Finding]:
         yield _release("database", f"{control.store.check()}, schema {found}")
 
 
+def _connections(control: Control) -> Iterator[Finding]:
+    if not control.settings.state.startswith("sqlite:"):
+        yield _finding("connections", connections.at_database(control))
+
+
+def _finding(check: str, found: obstacles.Reason) -> Finding:
+    """Return a warning if there is a remedy."""
+    grade: Grade = "warn" if found.remedy else "ok"
+    return Finding(check=check, grade=grade, said=found.what, remedy=found.remedy)
+
+
 def _broker(control: Control) -> Iterator[Finding]:
     yield _release("broker", control.broker.check())
     if found := obstacles.broker(control):
@@ -238,11 +254,7 @@ def _daemons(control: Control) -> Iterator[Finding]:
         yield Finding(
             check="scheduler", grade="ok", said=f"{lease.holder} is the leader, term {lease.term}"
         )
-    agents = fleet.agents(control)
-    running = [agent for agent in agents if agent.status is AgentStatus.RUNNING]
-    said = f"{len(running)} of {len(agents)} running"
-    remedy = "" if running else "flowctl up, or start agentd on a host"
-    yield Finding(check="agents", grade="ok" if running else "warn", said=said, remedy=remedy)
+    yield _finding("agents", _running_agents(control))
     gone = [
         member.name
         for member in local_daemons.recorded(control.settings.paths)
@@ -251,6 +263,21 @@ def _daemons(control: Control) -> Iterator[Finding]:
     if gone:
         said = f"{', '.join(gone)} was started by `up` and is no longer running"
         yield Finding(check="up", grade="warn", said=said, remedy="flowctl up -d starts it again")
+
+
+def _running_agents(control: Control) -> obstacles.Reason:
+    """Count agents as `status` does; without a scheduler, those that have ended still count as running."""
+    agents, now = fleet.agents(control), control.clock.now()
+    running = [agent for agent in agents if agent.status is AgentStatus.RUNNING]
+    silent = [agent.name for agent in running if now - agent.heartbeat_at > _SILENCE]
+    silent += [agent.name for agent in agents if agent.status in _SILENT]
+    text = f"{len(running)} of {len(agents)} running"
+    if silent:
+        remedy = "start agentd there, or remove what is gone for good: flowctl agent rm NAME"
+        return obstacles.Reason(
+            what=f"{text}; no heartbeat from {first_of(sorted(silent))}", remedy=remedy
+        )
+    return obstacles.Reason(what=text, remedy="" if running else obstacles.NO_AGENT.remedy)
 
 
 def _containers(control: Control) -> Iterator[Finding]:
@@ -304,6 +331,7 @@ _CHECKS = (
     _home,
     _disk,
     _database,
+    _connections,
     _broker,
     _certificates,
     _rights,
@@ -315,4 +343,4 @@ _CHECKS = (
     _clock,
 )
 _SERVERS = ("database", "broker")
-_IN_DATABASE = (_rights, _pair, _daemons, _containers, _versions, _copies, _clock)
+_IN_DATABASE = (_connections, _rights, _pair, _daemons, _containers, _versions, _copies, _clock)

@@ -136,7 +136,7 @@ class PasswordChange:
                 remedy="name all hosts, remove old agents with `flowctl agent rm`, or use --force",
             )
         # Its own copy of a SCRAM verifier would be invalid even after the old password is set again.
-        if "state" in self.urls and self._control.store.accounts.is_pooled():
+        if "state" in self.urls and self._control.store.connections.is_pooled():
             raise Refused(
                 "all hosts are ready, but a pooler with its own list of passwords would lock them out",
                 remedy="if it looks them up in Postgres (auth_query), use --force",

@@ -24,7 +24,7 @@ class ChangeListener(threading.Thread):
     def __init__(self, driver: Driver, act: Callable[[], None]) -> None:
         super().__init__(name="listener", daemon=True)
         self.hears = False
-        """Whether the connection for notifications is open."""
+        """Whether the connection for notifications is open, and not through a pooler."""
         self._driver = driver
         self._act = act
         self._open, self._end = socket.socketpair()
@@ -48,7 +48,7 @@ class ChangeListener(threading.Thread):
         return bool(poll.poll(1000 * RETRY_DELAY))
 
     def _attend(self, channel: Channel) -> bool:
-        self.hears, end = True, self._open.fileno()
+        self.hears, end = channel.is_reliable, self._open.fileno()
         poll = select.poll()
         poll.register(channel, select.POLLIN)
         poll.register(end, select.POLLIN)

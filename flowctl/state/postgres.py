@@ -7,6 +7,7 @@ outlives its transaction.
 from __future__ import annotations
 
 import os
+import random
 import re
 import socket
 from collections import deque
@@ -19,7 +20,7 @@ from typing import Any
 
 import msgspec
 
-from flowctl.clock import until_deadline
+from flowctl.clock import SystemClock, until_deadline
 from flowctl.errors import (
     Conflict,
     FlowError,
@@ -34,6 +35,7 @@ from flowctl.passwords import Candidates
 from flowctl.settings import redact
 from flowctl.state import postgres_hosts
 from flowctl.state.account_errors import explained
+from flowctl.state.connections import TOO_MANY, TOO_MANY_REMEDY, WORKER, is_pooled, shortage
 from flowctl.state.drivers import PATIENCE, Channel, Driver, DriverError, Kind, Mode, Rows
 from flowctl.state.postgres_columns import is_large, record_columns
 from flowctl.state.postgres_commit import CALL, CALL_IN_CANVAS, PROCEDURE
@@ -55,6 +57,8 @@ _BEGIN = {
 }
 CONNECTING = 5
 """Timeout of connecting in seconds."""
+_CROWDED_PAUSE = (1.0, 6.0)
+"""Least and most seconds before a worker that found too few free connections tries again."""
 _CONNECTION = {
     "application_name": "flowctl",
     "client_encoding": "utf8",
@@ -73,6 +77,16 @@ _UNFIT = {"21", "22", "44", "54"}
 """SQLSTATE classes of invalid values: data exception, program limit exceeded."""
 _DUPLICATE, _RESERVED = "42710", "42939"
 """A role of this name exists, or its name is reserved."""
+_OWN_SCHEMA = (
+    "give flowctl its own database, or a schema: CREATE SCHEMA flowctl AUTHORIZATION ROLE,"
+    " and add ?options=-csearch_path%3Dflowctl to FLOWCTL_STATE"
+)
+_CONFLICTS = {
+    "42P07": f"another application uses this name; {_OWN_SCHEMA}",
+    "2BP01": "flowctl did not create these objects: drop them first",
+}
+"""Remedies for a table or index that exists already, and for one that other objects depend on."""
+_NO_SCHEMA = re.compile(r"permission denied for schema|no schema has been selected")
 _PREAMBLE = re.compile(
     r"^connection to server at .+? failed: | Is the server running on that host .*$"
 )
@@ -91,6 +105,7 @@ class _Notifications:
         self._connection = connection
         connection.autocommit = True
         connection.cursor().execute(f"LISTEN {_CHANNEL}")
+        self.is_reliable = not is_pooled(connection.cursor())
 
     def fileno(self) -> int:
         return int(self._connection.fileno())
@@ -104,7 +119,10 @@ class _Notifications:
 
 
 class PostgresDriver(Driver):
-    """The database of `postgresql://user@host/db`, with all options of libpq."""
+    """The database of `postgresql://user@host/db`, with all options of libpq.
+
+    With `is_worker`, it does not keep one of the last connections that the server allows.
+    """
 
     name = "Postgres"
     shared = True
@@ -118,6 +136,7 @@ class PostgresDriver(Driver):
         "settled": ",\n    written_by XID8 NOT NULL DEFAULT pg_current_xact_id()",
         "order": "written_by, id",
         "fresh": PROCEDURE,
+        "postgres": "",
     }
     has_procedures = True
     has_accounts = True
@@ -126,7 +145,7 @@ class PostgresDriver(Driver):
     now = "(extract(epoch from clock_timestamp()) * 1000000)::bigint"
     migration_lock = "SELECT pg_advisory_xact_lock(7019270101)"
 
-    def __init__(self, url: str, passwords: Candidates = tuple) -> None:
+    def __init__(self, url: str, passwords: Candidates = tuple, *, is_worker: bool = False) -> None:
         try:
             import psycopg2
         except ImportError as error:
@@ -140,6 +159,10 @@ class PostgresDriver(Driver):
         self._watch = StatementTimeout()
         self._dsn = self._options(url)
         self._passwords = passwords
+        self._is_worker = is_worker
+        self._shortage, self._retry_at = "", 0.0
+        if is_worker:
+            self._dsn["application_name"] = f"{self._dsn['application_name'][:50]}{WORKER}"
 
     def _options(self, url: str) -> dict[str, Any]:
         from psycopg2.extensions import parse_dsn
@@ -161,13 +184,32 @@ class PostgresDriver(Driver):
 
     def connect(self) -> Any:
         """Return a new connection in autocommit."""
+        if SystemClock().monotonic() < self._retry_at:
+            raise self._driver.OperationalError(self._shortage)
         connection = self._log_in(self._dsn | self._in_time())
         self._dsn = postgres_hosts.preferring(self._dsn, connection.info.host, connection.info.port)
         connection.autocommit = True
         # A pooler may reuse a session that still listens: its notifications would accumulate.
         connection.notifies = deque(maxlen=0)
         self._watch.attach(socket.socket(fileno=os.dup(connection.fileno())))
+        if self._is_worker:
+            self._leave_spare(connection)
         return connection
+
+    def _leave_spare(self, connection: Any) -> None:
+        """Close a new connection and raise an error if daemons or commands need it."""
+        try:
+            with self._watch:
+                self._shortage = shortage(
+                    connection.cursor(), lambda: self._log_in(self._dsn | self._in_time())
+                )
+            if self._shortage:
+                # Each attempt takes a spare connection for a moment.
+                self._retry_at = SystemClock().monotonic() + random.uniform(*_CROWDED_PAUSE)
+                raise self._driver.OperationalError(self._shortage)
+        except BaseException:
+            self.hang_up(connection)
+            raise
 
     def _log_in(self, options: dict[str, Any]) -> Any:
         """Connect with the first password that the server accepts."""
@@ -233,7 +275,8 @@ class PostgresDriver(Driver):
         cursor.execute(f"SELECT pg_get_serial_sequence{_IDENTITY}", (table,) * 2)
         if not (found := cursor.fetchone()):
             return 0
-        cursor.execute("SELECT pg_sequence_last_value(%s)", found)
+        # Not pg_sequence_last_value: from Postgres 18 on, it returns NULL to roles without the privilege.
+        cursor.execute(f"SELECT CASE WHEN is_called THEN last_value END FROM {found[0]}")
         return int(cursor.fetchone()[0] or 0)
 
     def continue_after(self, cursor: Any, table: str, number: int) -> None:
@@ -286,8 +329,9 @@ class PostgresDriver(Driver):
             return DriverError(Kind.FINAL, _refused(text, is_missing=bool(_MISSING.search(text))))
         silent = not code and not isinstance(error, self._driver.ProgrammingError)
         if code in _LOST or code.startswith("08") or silent:
-            return DriverError(Kind.LOST, StateUnavailable(text, remedy=_AWAY))
-        if code == "42501":
+            remedy = TOO_MANY_REMEDY if TOO_MANY.search(text) else _AWAY
+            return DriverError(Kind.LOST, StateUnavailable(text, remedy=remedy))
+        if code == "42501" and not _NO_SCHEMA.search(text):
             return DriverError(Kind.FINAL, explained(error, self.place))
         return DriverError(Kind.FINAL, _final(code, text))
 
@@ -346,6 +390,19 @@ class PostgresDriver(Driver):
         cursor.execute("SELECT tablename FROM pg_tables WHERE schemaname = current_schema()")
         return {name for (name,) in cursor.fetchall()}
 
+    def columns(self, cursor: Any, table: str) -> list[str]:
+        """Return the names of the columns of a table, in order; none if it does not exist."""
+        cursor.execute(
+            "SELECT attname FROM pg_attribute WHERE attnum > 0 AND NOT attisdropped"
+            " AND attrelid = to_regclass(quote_ident(current_schema()) || '.' || %s) ORDER BY attnum",
+            (table,),
+        )
+        return [name for (name,) in cursor.fetchall()]
+
+    def confine(self, cursor: Any) -> None:
+        """Shorten the search path: its later schemas may contain another installation."""
+        cursor.execute("SELECT set_config('search_path', quote_ident(current_schema()), TRUE)")
+
     def verifier(self, cursor: Any, name: str, password: str) -> str:
         """Return a SCRAM verifier, so that the server and its log never see the password."""
         from psycopg2.extensions import encrypt_password
@@ -378,6 +435,10 @@ def _row_of(columns: tuple[str, ...]) -> type[msgspec.Struct]:
 def _final(code: str, text: str) -> FlowError:
     if code.startswith("23") or code == _DUPLICATE:
         return Conflict(text)
+    if code in _CONFLICTS:
+        return Conflict(text, remedy=_CONFLICTS[code])
+    if _NO_SCHEMA.search(text):
+        return StateDenied(text.partition(" LINE ")[0], remedy=_OWN_SCHEMA)
     if code[:2] in _UNFIT or code == _RESERVED:
         return InvalidInput(text)
     if code.startswith("28") or code == "3D000":

@@ -16,6 +16,12 @@ from tests.stores import apply, shop
 PATIENCE = 60.0
 
 
+@pytest.fixture(autouse=True)
+def _without_pooler(store: Store) -> None:
+    if store.connections.is_pooled():
+        pytest.skip("a pooler delivers no notifications")
+
+
 @contextmanager
 def listening(store: Store) -> Iterator[SimpleQueue[int]]:
     """Give the revisions that the store had when we were told; the first is of the beginning."""
