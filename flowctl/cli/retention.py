@@ -12,8 +12,8 @@ from flowctl.cli.lazy import command_app
 from flowctl.cli.output import say, show_table
 from flowctl.cli.parameters import Yes, seconds
 from flowctl.cli.session import Session, session_of
-from flowctl.errors import Denied, InvalidInput
-from flowctl.formatting import duration, first_of, plural
+from flowctl.errors import Denied, InvalidInput, Refused
+from flowctl.formatting import duration, first_of, plural, size
 from flowctl.model.retention import AGES, OF_NETWORKS, Age, Collected
 from flowctl.services import retention, unused_images
 from flowctl.services.control import Control
@@ -24,6 +24,8 @@ app = command_app()
 
 RECORDS = ("calls", "events")
 """Default kinds of `--older-than`."""
+_NOTABLE = 1024**2
+"""Bytes from which released space is reported."""
 
 
 @app.command(name="gc", epilog=("flowctl gc --dry-run\nflowctl gc --keep calls=14d"))
@@ -61,6 +63,7 @@ def gc(
     """Remove expired records and unused container images now.
 
     The scheduler removes records every minute, and agents remove images after a week without use.
+    A SQLite file shrinks. Postgres uses the space for new records; VACUUM FULL returns it to the disk.
     """
     session = session_of(ctx)
     said = dict(_age(words) for words in keep or [])
@@ -83,6 +86,18 @@ def gc(
         if has_images:
             found += _images(session, control, older_than, is_asked=bool(kinds), is_dry_run=dry_run)
         show_table(collected(found, control.clock.now(), is_done=not dry_run), session.flags)
+        if not dry_run:
+            _release_space(session, control)
+
+
+def _release_space(session: Session, control: Control) -> None:
+    try:
+        released = retention.release_space(control)
+    except Refused as error:
+        say(session.flags, f"{error.message}; {error.remedy}")
+    else:
+        if released >= _NOTABLE:
+            say(session.flags, f"{size(released)} returned to the disk")
 
 
 def _confirm(

@@ -1,0 +1,93 @@
+"""Returns the space of deleted records to the disk; only a SQLite file needs that.
+
+Otherwise the file keeps its size, and later records use the space again.
+"""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+from flowctl.errors import Refused
+from flowctl.formatting import size
+from flowctl.state.database import reading, telemetry_writing
+from flowctl.state.schema import Schema
+from flowctl.state.sent_messages import SentMessages
+
+STEP = 2000
+"""Pages that one transaction returns; other writers wait for it."""
+REWRITTEN_IN_USE = 100 * 1024**2
+"""Bytes of records up to which a file is rewritten while daemons wait for it."""
+_READERS_MS = 1000
+"""Time for which writers wait until the readers of the write-ahead log have ended."""
+
+
+class DiskSpace(SentMessages):
+    """The unused space in the file of the database."""
+
+    def release(self) -> int:
+        """Shrink the file and its write-ahead log; return the number of bytes by which they shrank.
+
+        Raises:
+            Refused: the file of an earlier version must be rewritten once, which is not possible now.
+        """
+        if self.database.driver.shared:
+            return 0
+        before, unused = self._size(), self._pragma("freelist_count")
+        if self._pragma("auto_vacuum"):
+            for _ in range(0, unused, STEP):
+                self._release_step()
+        elif unused > self._pragma("page_count") // 10:
+            self._check_rewrite()
+            self._rewrite()
+        self._truncate_log()
+        return max(0, before - self._size())
+
+    def _size(self) -> int:
+        files = (Path(f"{self.database.driver.place}{ending}") for ending in ("", "-wal"))
+        return sum(file.stat().st_size for file in files if file.exists())
+
+    @reading
+    def _pragma(self, name: str) -> int:
+        return int(self.database.execute(f"PRAGMA {name}").fetchone()[0])
+
+    @telemetry_writing
+    def _release_step(self) -> None:
+        # Repeated, because sqlite3 stops after the first page, which returns no row.
+        for _ in range(min(STEP, self._pragma("freelist_count"))):
+            self.database.execute("PRAGMA incremental_vacuum(1)")
+
+    def _check_rewrite(self) -> None:
+        page, unused = self._pragma("page_size"), self._pragma("freelist_count")
+        used = page * (self._pragma("page_count") - unused)
+        place = self.database.driver.place
+        cause = (
+            f"{size(page * unused)} of {place} are unused; it shrinks only if it is rewritten once"
+        )
+        if Schema(self.database).is_shared():
+            remedy = (
+                f"it has tables of other applications; if they allow it: sqlite3 {place} VACUUM"
+            )
+            raise Refused(cause, remedy=remedy)
+        # SQLite writes a copy, and then the same again into the write-ahead log.
+        if shutil.disk_usage(Path(place).parent).free < 2 * used:
+            raise Refused(
+                cause, remedy=f"free {size(2 * used)} of disk space, and repeat `flowctl gc`"
+            )
+        if used > REWRITTEN_IN_USE and self.running_daemons():
+            raise Refused(cause, remedy="flowctl down && flowctl gc && flowctl up -d")
+
+    @reading
+    def _rewrite(self) -> None:
+        self.database.execute("PRAGMA auto_vacuum = INCREMENTAL")
+        self.database.execute("VACUUM")
+
+    @reading
+    def _truncate_log(self) -> None:
+        """If a reader takes longer, the file shrinks at a later checkpoint."""
+        usual = self._pragma("busy_timeout")
+        self.database.execute(f"PRAGMA busy_timeout = {_READERS_MS}")
+        try:
+            self.database.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
+        finally:
+            self.database.execute(f"PRAGMA busy_timeout = {usual}")
