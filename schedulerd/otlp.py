@@ -20,6 +20,7 @@ from urllib.parse import unquote, urlsplit
 
 import msgspec
 
+from flowctl import tls
 from flowctl.errors import Unavailable
 from flowctl.model.ids import derived_id, is_id
 from flowctl.model.states import CallStatus
@@ -184,13 +185,16 @@ def _post(place: str, spans: Sequence[tuple[Mapping[str, Any], Span]]) -> None:
     if _option("COMPRESSION") == "gzip":
         body, headers["Content-Encoding"] = gzip.compress(body, 1), "gzip"
     client = _option("CLIENT_CERTIFICATE"), _option("CLIENT_KEY")
+    session = requests.Session()
+    if authority := _option("CERTIFICATE"):
+        tls.allow_in_session(session)
     try:
-        answer = requests.post(
+        answer = session.post(
             place,
             data=body,
             headers=headers,
             timeout=int(_option("TIMEOUT") or 10_000) / 1000,
-            verify=_option("CERTIFICATE") or True,
+            verify=authority or True,
             cert=client if all(client) else None,
             allow_redirects=False,
         )
@@ -198,6 +202,8 @@ def _post(place: str, spans: Sequence[tuple[Mapping[str, Any], Span]]) -> None:
         raise Unavailable(f"cannot send traces: {reason_of(error)}") from None
     except OSError as error:  # a file with a certificate
         raise Unavailable(f"cannot send traces: {error}") from error
+    finally:
+        session.close()
     if answer.status_code in _REJECTED:
         log.warning(
             "the collector rejected %d spans with status %d", len(spans), answer.status_code

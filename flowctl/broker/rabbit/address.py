@@ -11,6 +11,7 @@ import pika
 
 from flowctl.errors import Misconfigured
 from flowctl.settings import redact
+from flowctl.tls import allow_private_authority
 
 HEARTBEAT = 15
 """Heartbeat interval in seconds."""
@@ -113,6 +114,8 @@ def _context(place: str, tls: dict[str, Any]) -> ssl.SSLContext:
             f'broker "{redact(place)}": its certificates cannot be loaded: {error.strerror or error}',
             remedy="check cacertfile, certfile, keyfile and password",
         ) from None
+    if "ca" in tls:
+        allow_private_authority(context)
     if not _is_verified(tls):
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     return context

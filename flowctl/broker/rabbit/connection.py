@@ -27,7 +27,7 @@ from pika.exceptions import (
     StreamLostError,
 )
 
-from flowctl.broker.rabbit.arguments import REFUSED, ConnectionLoss, reconnect_ceiling
+from flowctl.broker.rabbit.arguments import REFUSED, ConnectionLoss, is_limit, reconnect_ceiling
 from flowctl.broker.rabbit.loop import Loop
 from flowctl.broker.rabbit.wire import Connection
 from flowctl.clock import Clock, SystemClock
@@ -47,6 +47,8 @@ _ABORTED = re.compile(r"AMQPConnectionError: \('(.*)',\)")
 """How pika quotes the reason that `abort` was given."""
 _NO_VHOST = (402, 530)
 _NOT_FOUND = re.compile(r"vhost '?(.*?)'? not found")
+_REPLY = re.compile(r"""ClosedByBroker: \((?P<code>\d+)\) (['"])(?P<text>.*)\2""")
+_INTERNAL_ERROR = "541"
 
 _log = logging.getLogger(__name__)
 
@@ -310,7 +312,12 @@ def is_missing(error: BaseException) -> bool:
 
 def is_other(error: BaseException) -> bool:
     """Return whether the broker closed a channel because the object has other arguments."""
-    return isinstance(error, ChannelClosedByBroker) and error.reply_code == 406
+    # A limit of the virtual host has the same code.
+    return (
+        isinstance(error, ChannelClosedByBroker)
+        and error.reply_code == 406
+        and not is_limit(error.reply_text)
+    )
 
 
 def refusal_of(error: BaseException) -> str:
@@ -321,8 +328,10 @@ def refusal_of(error: BaseException) -> str:
 
 
 def _closed_by_broker(error: ConnectionClosedByBroker) -> ConnectionLoss:
-    missing = error.reply_code in _NO_VHOST
     text = f"the broker returned error {error.reply_code}: {error.reply_text}"
+    if is_limit(error.reply_text):
+        return ConnectionLoss(text)
+    missing = error.reply_code in _NO_VHOST
     return ConnectionLoss(text, denied=missing or error.reply_code == REFUSED, missing=missing)
 
 
@@ -333,6 +342,10 @@ def _while_opening(
     text = str(error)
     if "ConnectionClosedByBroker" not in text:
         return ConnectionLoss(f"the connection was lost while opening: {text[:200]}")
+    # It is not the login that is refused: a limit is reached, or the virtual host is down.
+    reply = _REPLY.search(text)
+    if reply and (is_limit(reply["text"]) or reply["code"] == _INTERNAL_ERROR):
+        return ConnectionLoss(f"the broker returned error {reply['code']}: {reply['text']}")
     if isinstance(error, ProbableAuthenticationError):
         return ConnectionLoss("the broker refused the user or the password", denied=True)
     if missing := _NOT_FOUND.search(text):
