@@ -14,6 +14,7 @@ from flowctl.model.states import AgentStatus, Desired, WorkerStatus
 from flowctl.services.control import Control
 
 FREE_RESOURCES = "free memory or disk space on the broker's host"
+_LONG_TRANSACTION = 60.0
 
 
 class Reason(Struct, frozen=True, kw_only=True):
@@ -69,6 +70,16 @@ def on_hosts(agents: Sequence[Agent], workers: Iterable[Worker]) -> list[tuple[s
             who = f"{plural(len(why), 'worker')} on agent {agent.name}"
             found.append((agent.name, f"{who} cannot work: {why[0]}"))
     return found
+
+
+def held_events(control: Control) -> list[Reason]:
+    """Return the reason if a transaction in the database has kept events from their followers for long."""
+    since = control.store.events.held_since()
+    seconds = (control.clock.now() - since).total_seconds() if since else 0.0
+    if seconds < _LONG_TRANSACTION:
+        return []
+    what = f"a transaction in the database has been open for {duration(seconds)}: `listen`, adaptors and counters of calls wait for it"
+    return [Reason(what=what, remedy="end it: see backend_xid in pg_stat_activity")]
 
 
 def wrong_clocks(control: Control, agents: Iterable[Agent]) -> list[str]:

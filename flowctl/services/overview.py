@@ -81,6 +81,7 @@ def overview(control: Control, network: str = "") -> Overview:
             *map(harmless, _notes(processors, rows or (), dead)),
             *(item.sentence for item in updates(control, processors)),
             *obstacles.wrong_clocks(control, agents),
+            *(f"{held.what}; {held.remedy}" for held in obstacles.held_events(control)),
         ),
     )
 

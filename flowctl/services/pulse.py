@@ -49,6 +49,7 @@ def take(control: Control, network: str = "") -> Pulse:
         *_failed(control, network),
         *_limits(numbers),
         *_updates(control, processors),
+        *(Finding(held.what, view="events", bad=False) for held in obstacles.held_events(control)),
     )
     findings = (*_alerts(control, network, findings), *findings)
     agents = () if control.networks else agents

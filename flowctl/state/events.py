@@ -39,12 +39,11 @@ class Events(Repository):
     ) -> list[Event]:
         """Return events in order; with `newest` the last ones, else the first after `since_id`.
 
-        Reading by `since_id` misses no event: an event is returned only when no earlier transaction
-        can still add a lower id.
+        All committed events are returned, so a lower id may still appear later. Use `stream` to follow them.
         """
         where = within(EventRow, kind=kind, object=object, network=network, action=action)
         where += [EventRow.id > since_id, *([EventRow.at >= since] if since else [])]
-        where += [*_by_index(kind), *_listed(kind), *_settled(self.database)]
+        where += [*_by_index(kind), *_listed(kind)]
         order = EventRow.id.desc() if newest else EventRow.id.asc()
         events = load(self.database, Event, EventRow, *where, order=(order,), limit=limit)
         return events[::-1] if newest else events
@@ -71,8 +70,8 @@ class Events(Repository):
         """Return all events after a mark, including those of calls; with `newest` the last ones.
 
         Transactions become visible in another order than their ids were assigned. So events are
-        ordered by transaction, up to the oldest running one: no event ever appears before one
-        already returned.
+        ordered by transaction, up to the oldest running one that can write events: no event ever
+        appears before one already returned.
         """
         writer = _WRITER if _settled(self.database) else "'0'"
         place = SQL("(written_by, id) > (%s::text::xid8, %s)", (str(after.writer), after.id))
@@ -100,6 +99,15 @@ class Events(Repository):
         last = query.where(*(_settled(self.database) or [SQL("1 = 1")]))
         rows = self.database.rows(last.order_by(*(column.desc() for column in order)).limit(1))
         return Mark(int(rows[0][0]), rows[0][1]) if rows else Mark()
+
+    @reading
+    def held_since(self) -> datetime | None:
+        """Return the time of the first event that `stream` holds back because of an open transaction."""
+        if not _settled(self.database):
+            return None
+        held, order = SQL(f"written_by >= {_HORIZON}"), _order(self.database)
+        rows = select(self.database, [EventRow.at], held, order=order, limit=1)
+        return rows[0][0] if rows else None
 
     @reading
     def cursor(self, name: str) -> Mark | None:
@@ -149,6 +157,15 @@ def _listed(kind: str) -> list[Any]:
 # "999" after "1000".
 _WRITER = "written_by::text AS writer"
 
+_HORIZON = """(SELECT COALESCE(MIN(running::text::bigint)::text::xid8, pg_snapshot_xmax(pg_current_snapshot()))
+    FROM pg_snapshot_xip(pg_current_snapshot()) AS running
+    WHERE NOT EXISTS (
+        SELECT 1 FROM pg_stat_activity WHERE backend_xid = running::xid AND (
+            datname <> current_database() OR NOT has_table_privilege(usesysid, 'event', 'INSERT')
+        )
+    ))"""
+"""The oldest running transaction that can write events; the numbers are those of the whole server."""
+
 
 def _order(database: Database) -> tuple[Any, ...]:
     return (SQL("written_by"), EventRow.id) if _settled(database) else (EventRow.id,)
@@ -158,7 +175,7 @@ def _settled(database: Database) -> list[Any]:
     """Return the condition that no earlier event can still appear (ids are assigned before commit)."""
     if database.driver.name != "Postgres":
         return []
-    return [SQL("written_by < pg_snapshot_xmin(pg_current_snapshot())")]
+    return [SQL(f"written_by < {_HORIZON}")]
 
 
 def _places(name: str) -> tuple[str, str]:

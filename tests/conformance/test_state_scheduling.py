@@ -8,6 +8,7 @@ from datetime import datetime, timedelta
 import pytest
 
 from flowctl.errors import Conflict
+from flowctl.model.call_events import Mark
 from flowctl.model.calls import Event
 from flowctl.model.ids import CallId
 from flowctl.model.reports import Fire, Sample
@@ -186,9 +187,10 @@ def test_who_follows_misses_none(store: Store, state_url: str) -> None:
     thread.start()
     assert inside.wait(PATIENCE)
     store.events.add([event("quick")])
-    first = store.events.list()
+    first = store.events.stream(Mark())
+    assert "quick" in [e.object for e in store.events.list()]
     seen.set()
     thread.join(PATIENCE)
     other.close()
-    rest = store.events.list(since_id=first[-1].id if first else 0)
-    assert sorted(e.object for e in [*first, *rest]) == ["quick", "slow"]
+    rest = store.events.stream(first[-1][0] if first else Mark())
+    assert sorted(e.object for _, e in [*first, *rest]) == ["quick", "slow"]

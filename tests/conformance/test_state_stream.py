@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import threading
+from contextlib import closing
 
+import psycopg2
+import pytest
 from msgspec import structs
 
 from flowctl.model.call_events import Mark, parse_mark
+from flowctl.model.calls import Event
 from flowctl.model.event_documents import documents
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
@@ -34,6 +38,25 @@ def test_a_commit_tells_three_steps_of_each_call_and_listings_leave_them_out(sto
     assert steps(store, store.events.mark()) == []
     assert steps(store, store.events.mark(NOON))
     assert parse_mark(str(before)) == before
+
+
+@pytest.mark.postgres
+def test_only_transactions_that_can_write_events_hold_them_back(
+    postgres_module_url: str, postgres_empty_url: str
+) -> None:
+    with closing(open_store(postgres_module_url)) as store:
+        store.migrate()
+        for url, is_held in ((postgres_empty_url, False), (postgres_module_url, True)):
+            before = store.events.mark()
+            with closing(psycopg2.connect(url)) as other:
+                other.cursor().execute("SELECT pg_current_xact_id()")
+                event = Event(id=0, at=NOON, kind="queue", object=str(is_held), action="", note="")
+                store.events.add([event])
+                assert len(store.events.stream(before)) == (0 if is_held else 1)
+                assert store.events.held_since() == (NOON if is_held else None)
+                assert store.events.list(newest=True)[-1].object == event.object
+                other.rollback()
+            assert len(store.events.stream(before)) == 1
 
 
 def test_what_began_before_is_not_told_again(store: Store) -> None:
