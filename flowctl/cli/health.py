@@ -32,7 +32,7 @@ doctor_app = command_app()
 
 @status_app.command(name="status", epilog="flowctl status")
 def status(ctx: typer.Context) -> None:
-    """Show an overview of the cluster; exit with code 8 if there are problems."""
+    """Show an overview of the cluster; exit with code 8 if it has problems other than failed calls."""
     session = session_of(ctx)
     with session.control() as control:
         refuse_unknown(control)
@@ -63,9 +63,8 @@ def _page(session: Session, found: Overview, now: datetime) -> str:
     parts.append(grid(fleet_views.agents(found.agents, now), session.flags))
     parts.append(grid(flow_views.processors(found.processors, now), session.flags))
     parts.append("".join(f"- {harmless(note)}\n" for note in found.notes))
-    parts.append(
-        "".join(f"! {harmless(problem)}\n" for problem in found.problems) or "no problems\n"
-    )
+    healthy = "! the cluster works, but calls have failed\n" if found.dead else "no problems\n"
+    parts.append("".join(f"! {harmless(problem)}\n" for problem in found.problems) or healthy)
     return "\n".join(part for part in parts if part)
 
 

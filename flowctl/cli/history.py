@@ -81,7 +81,10 @@ def redo(ctx: typer.Context, number: Number = 0, force: Force = False) -> None:
 def _tell(session: Session, control: Control, entries: list[Entry], done: str) -> None:
     if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE, OutputFormat.NAME):
         for entry in entries:
-            say(session.flags, f"change {entry.id} {done}: {entry.action}, {entry.result}")
+            say(
+                session.flags,
+                f"change {entry.id} {done}: {entry.action}, {service.effect(control, entry)}",
+            )
         for name in [d.name for entry in entries for d in entry.differences if d.kind == "serving"]:
             say(session.flags, fleet.expected(fleet.agent(control, name)))
     else:

@@ -97,6 +97,12 @@ def redo(control: Control, number: int = 0, *, force: bool = False) -> list[Entr
     return chosen
 
 
+def effect(control: Control, entry: Entry) -> str:
+    """Return the result of a change that was just undone or redone; for messages, where they are now."""
+    undone_by = change_log.find(control, entry.id).undone_by if entry.shift else 0
+    return change_log.find(control, undone_by).result if undone_by else entry.result
+
+
 def due(control: Control) -> Due:
     """Return what the next undo applies to: the changes of the latest command that can be undone.
 
