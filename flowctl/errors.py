@@ -205,6 +205,7 @@ class PublishFailed(FlowError):
         were = "1 message was" if len(reasons) == 1 else f"{len(reasons)} messages were"
         remedies = {
             "full": "send again when the processor has caught up",
+            "refused": "a policy of the broker may limit the length of the queue: see flowctl doctor",
             "too large": "send a path or URL of the data instead",
         }
         super().__init__(

@@ -11,6 +11,9 @@ from flowctl.model.ids import CallId, RunId
 MOST_SENT = 16 * 1024 * 1024
 """Maximum size of the body of a message in bytes; RabbitMQ 4 refuses larger ones by default."""
 
+BROKER_REASONS = ("expired", "delivery_limit", "maxlen")
+"""The reasons of dead letters that a broker makes: a `ttl`, and limits that a policy of RabbitMQ sets."""
+
 
 class Failure(Struct, frozen=True, kw_only=True):
     """The failure of a call; also the JSON document that error plugs forward."""

@@ -21,7 +21,7 @@ def test_the_owner_of_a_file_is_its_only_account(fresh: Command) -> None:
     refused = fresh("user", "add", "ana")
     assert refused.code == 5
     assert "the only account of a SQLite file is its owner" in refused.err
-    assert "flowctl db dump" in refused.err
+    assert "flowctl backup" in refused.err
     assert fresh.ok("user", "ls", "-o", "json").json["items"] == []
     identity = fresh.ok("whoami", "-o", "json").json
     assert (identity["name"], identity["context"]) == ("", "default")

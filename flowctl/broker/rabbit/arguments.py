@@ -27,6 +27,7 @@ from flowctl.errors import (
     FlowError,
     QueueMismatch,
 )
+from flowctl.model.messages import BROKER_REASONS
 
 DUE = "flowctl.due"
 """The exchange that routes a delayed message to its queue."""
@@ -45,11 +46,10 @@ LONGEST_DELAY = 2**32 - 1
 _DELIVERY_LIMIT = 1_000_000
 """Disables the limit of RabbitMQ 4, which drops a message after 20 returns; flowctl counts attempts."""
 
-_SAFE_DEAD_LETTERS = {
-    "x-dead-letter-strategy": "at-least-once",
-    # Required for at-least-once dead lettering; without a length nothing is refused.
-    "x-overflow": "reject-publish",
-}
+OVERFLOW, REJECT = "x-overflow", "reject-publish"
+"""Without this argument, a length that a policy sets makes the broker drop the oldest messages."""
+# At-least-once dead lettering requires this overflow.
+_SAFE_DEAD_LETTERS = {"x-dead-letter-strategy": "at-least-once", OVERFLOW: REJECT}
 _MISMATCH = re.compile(
     r"inequivalent arg '(?P<name>[^']+)'.*?received (?P<wanted>.+?) but current is (?P<found>.+)$",
     re.DOTALL,
@@ -66,8 +66,10 @@ _SIZE = re.compile(r"message size \d+ is larger than .*?(\d+)")
 def queue_arguments(spec: QueueSpec) -> dict[str, Any]:
     """Return the arguments with which a queue is declared."""
     arguments: dict[str, Any] = {"x-queue-type": "quorum", "x-delivery-limit": _DELIVERY_LIMIT}
+    if spec.name != LOST:  # earlier releases fail if this queue has other arguments
+        arguments[OVERFLOW] = REJECT
     if spec.max_length:
-        arguments |= {"x-max-length": spec.max_length, "x-overflow": "reject-publish"}
+        arguments["x-max-length"] = spec.max_length
     if spec.ttl:
         arguments["x-message-ttl"] = max(1, round(spec.ttl * 1000))
     if spec.dead_letter:
@@ -75,6 +77,14 @@ def queue_arguments(spec: QueueSpec) -> dict[str, Any]:
             "x-dead-letter-exchange": "",
             "x-dead-letter-routing-key": spec.dead_letter,
         }
+    return arguments
+
+
+def earlier_arguments(spec: QueueSpec) -> dict[str, Any]:
+    """Return the arguments with which earlier releases declared a queue; such a queue stays in use."""
+    arguments = queue_arguments(spec)
+    if not (spec.max_length or spec.dead_letter):
+        arguments.pop(OVERFLOW, None)
     return arguments
 
 
@@ -214,11 +224,16 @@ def word(server: Mapping[str, Any], key: str) -> str:
     return value.decode(errors="replace") if isinstance(value, bytes) else str(value)
 
 
-def expired_from(headers: Mapping[str, Any]) -> str:
-    """Return the queue in which a message expired, or nothing; delay queues do not count."""
-    queue = headers.get("x-first-death-queue")
-    expired = headers.get("x-first-death-reason") == "expired"
-    return queue if expired and isinstance(queue, str) and not queue.startswith(DELAY) else ""
+def death_of(headers: Mapping[str, Any]) -> tuple[str, str] | None:
+    """Return why the broker made a message a dead letter, and its queue; delay queues do not count."""
+    deaths = headers.get("x-death")
+    if isinstance(deaths, list) and deaths and isinstance(deaths[0], dict):  # the latest is first
+        reason, queue = deaths[0].get("reason"), deaths[0].get("queue")
+    else:
+        reason, queue = headers.get("x-first-death-reason"), headers.get("x-first-death-queue")
+    if reason in BROKER_REASONS and isinstance(queue, str) and not queue.startswith(DELAY):
+        return str(reason), queue
+    return None
 
 
 def _value(text: str) -> str:

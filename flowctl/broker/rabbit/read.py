@@ -8,7 +8,7 @@ from pika import BasicProperties
 
 from flowctl.broker.base import Broken, Delivery
 from flowctl.broker.properties import from_properties, republished, salvage
-from flowctl.broker.rabbit.arguments import expired_from
+from flowctl.broker.rabbit.arguments import death_of
 from flowctl.broker.rabbit.codec import Delivered
 from flowctl.errors import Malformed
 from flowctl.model.messages import Message
@@ -59,8 +59,8 @@ def _returns(headers: dict[str, Any]) -> int:
 
 
 def _with_origin(properties: dict[str, Any], headers: dict[str, Any]) -> dict[str, Any]:
-    """Return properties that contain the queue in which the message expired."""
-    origin = expired_from(headers)
-    if not origin:
+    """Return properties that contain why and where the broker made the message a dead letter."""
+    if (death := death_of(headers)) is None:
         return properties
-    return properties | {"headers": {"x-fc-reason": "expired", "x-fc-origin": origin} | headers}
+    # A dead letter that was sent again still has its former reason.
+    return properties | {"headers": headers | {"x-fc-reason": death[0], "x-fc-origin": death[1]}}

@@ -15,8 +15,10 @@ from flowctl.broker.base import QueueSpec
 from flowctl.broker.rabbit.arguments import (
     DUE,
     LOST,
+    OVERFLOW,
     REFUSED,
     delay_names,
+    earlier_arguments,
     level_arguments,
     mismatch,
     network_exchange,
@@ -106,7 +108,7 @@ def declare(specs: Sequence[QueueSpec], *, by_network: bool = False) -> Script[N
     other: list[tuple[str, ChannelClosedByBroker]] = []
     for spec in specs:
         try:
-            fresh |= yield from _create(spec.name, queue_arguments(spec))
+            fresh |= yield from _create_or_keep(spec)
         except ChannelClosedByBroker as error:
             if by_network and error.reply_code == REFUSED and (yield from _appears(spec.name)):
                 continue
@@ -181,6 +183,17 @@ def _create(name: str, arguments: dict[str, Any]) -> Script[bool]:
         fresh = True
     yield declare_queue(name, arguments)
     return fresh
+
+
+def _create_or_keep(spec: QueueSpec) -> Script[bool]:
+    """Declare a queue as `_create` does; one that an earlier release declared is kept."""
+    arguments, earlier = queue_arguments(spec), earlier_arguments(spec)
+    try:
+        return (yield from _create(spec.name, arguments))
+    except ChannelClosedByBroker as error:
+        if earlier == arguments or not is_other(error) or OVERFLOW not in error.reply_text:
+            raise
+    return (yield from _create(spec.name, earlier))
 
 
 def _network_exchange(name: str, *, by_network: bool) -> Script[None]:

@@ -13,6 +13,7 @@ def test_every_queue_is_a_quorum_queue() -> None:
     assert arguments.queue_arguments(QueueSpec(name="q")) == {
         "x-queue-type": "quorum",
         "x-delivery-limit": 1_000_000,
+        "x-overflow": "reject-publish",
     }
 
 
@@ -68,14 +69,22 @@ def test_a_mismatch_in_unknown_words_is_told_as_it_is() -> None:
 @pytest.mark.parametrize(
     ("headers", "expected"),
     [
-        ({}, ""),
-        ({"x-first-death-queue": "q", "x-first-death-reason": "expired"}, "q"),
-        ({"x-first-death-queue": "flowctl.delay.112", "x-first-death-reason": "expired"}, ""),
-        ({"x-first-death-queue": "q", "x-first-death-reason": "rejected"}, ""),
+        ({}, None),
+        ({"x-first-death-queue": "q", "x-first-death-reason": "expired"}, ("expired", "q")),
+        ({"x-first-death-queue": "flowctl.delay.112", "x-first-death-reason": "expired"}, None),
+        ({"x-first-death-queue": "q", "x-first-death-reason": "rejected"}, None),
+        ({"x-death": [{"queue": "q", "reason": "delivery_limit"}]}, ("delivery_limit", "q")),
+        (
+            {
+                "x-first-death-queue": "flowctl.delay.112",
+                "x-death": [{"queue": "q", "reason": "expired"}],
+            },
+            ("expired", "q"),
+        ),
     ],
 )
-def test_only_a_queue_expires_a_message(headers: dict[str, str], expected: str) -> None:
-    assert arguments.expired_from(headers) == expected
+def test_only_a_queue_expires_a_message(headers: dict[str, object], expected: object) -> None:
+    assert arguments.death_of(headers) == expected
 
 
 def test_a_refused_password_says_where_to_look() -> None:

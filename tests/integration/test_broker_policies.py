@@ -1,0 +1,67 @@
+"""A policy of RabbitMQ drops no accepted message, or `doctor` reports it."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from pathlib import Path
+from urllib.parse import quote, urlsplit
+
+import pytest
+import requests
+
+from flowctl.broker.rabbit.arguments import earlier_arguments
+from flowctl.errors import PublishFailed
+from flowctl.model.flow import NetworkSpec
+from flowctl.services import broker_policies, calls, queues
+from flowctl.services.control import open_control
+from flowctl.settings import load
+from tests.servers.rabbitmq import RabbitServer
+from tests.stores import apply, processor
+
+pytestmark = pytest.mark.rabbit
+
+
+def test_a_length_refuses_messages_and_older_queues_are_reported(
+    shared_rabbit: RabbitServer, tmp_path: Path
+) -> None:
+    with shared_rabbit.virtual_host(), shared_rabbit.administrator("policies") as url:
+        api, address = shared_rabbit.manage(), urlsplit(url)
+        host = quote(address.path[1:], safe="")
+
+        def put(kind: str, name: str, **body: object) -> None:
+            login = (address.username or "", address.password or "")
+            answer = requests.put(
+                f"{api}/api/{kind}/{host}/{name}", json=body, auth=login, timeout=60
+            )
+            answer.raise_for_status()
+
+        put("operator-policies", "cap", pattern=".*", definition={"max-length": 3})
+        settings = load({"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_BROKER": url})
+        settings.paths.make()
+        with open_control(settings) as control:
+            control.store.migrate()
+            apply(control.store, NetworkSpec(name="n", processors=(processor("p", "new", "old"),)))
+            new, old = control.store.flows.sockets("n")
+            put(
+                "queues",
+                old.queue,
+                durable=True,
+                arguments=earlier_arguments(queues.socket_specs(old)[0]),
+            )
+            control.broker.declare(queues.specs_of([new, old], []))
+
+            accepted = []
+            with suppress(PublishFailed):
+                for number in range(8):
+                    accepted += calls.send(control, new, [calls.json_payload(str(number))])
+            assert 3 <= len(accepted) < 8
+            assert [message.id for message in queues.peek(control, new.queue)] == accepted
+
+            found = {
+                limit.loses_messages: limit.sentence
+                for limit in broker_policies.limits(control, api)
+            }
+            assert found[True] == (
+                "policy cap sets max-length to 3 for 1 queue, such as n.p.old: the oldest messages are dropped"
+            )
+            assert found[False].endswith("further messages are refused")
