@@ -106,6 +106,10 @@ def dump(
     with session.control() as control, _output(out) as stream:
         rows = database.write_dump(control, stream.write)
     say(session.flags, f"{rows:,} rows written{f' to {out}' if out else ''}")
+    say(
+        session.flags,
+        "waiting messages and dead letters are not included: use `flowctl backup` for them",
+    )
 
 
 @contextmanager

@@ -18,6 +18,7 @@ from flowctl.model.access import Right, Role
 from flowctl.model.states import GONE, AgentStatus
 from flowctl.planning.shortage import why_forbidden
 from flowctl.services import (
+    broker_policies,
     certificates,
     distribution,
     fleet,
@@ -65,6 +66,8 @@ def examine(control: Control, management: str | None = None) -> list[Finding]:
         finding.grade == "fail" for finding in found if finding.check in _SERVERS
     ):
         found += _tried(_isolation, control, management)
+        found += _tried(_policies, control, management)
+        found += _tried(_transactions, control)
     return found
 
 
@@ -205,6 +208,28 @@ def _isolation(control: Control, management: str) -> Iterator[Finding]:
     else:
         said = "no account can use queues of other applications in the virtual host"
         yield Finding(check="isolation", grade="ok", said=said)
+
+
+def _policies(control: Control, management: str) -> Iterator[Finding]:
+    """Check the policies of RabbitMQ, if this user can read them."""
+    if not broker_policies.is_checkable(control, management):
+        return
+    try:
+        limits = broker_policies.limits(control, management)
+    except Unavailable:
+        return
+    for limit in limits:
+        grade: Grade = "fail" if limit.loses_messages else "warn"
+        yield Finding(
+            check="policies", grade=grade, said=limit.sentence, remedy=broker_policies.REMEDY
+        )
+    if not limits:
+        yield Finding(check="policies", grade="ok", said="none limits the queues of flowctl")
+
+
+def _transactions(control: Control) -> Iterator[Finding]:
+    for held in obstacles.held_events(control):
+        yield Finding(check="transactions", grade="warn", said=held.what, remedy=held.remedy)
 
 
 def _pair(control: Control) -> Iterator[Finding]:

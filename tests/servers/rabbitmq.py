@@ -217,6 +217,7 @@ class RabbitServer:
     def manage(self) -> str:
         """Enable the management plugin, which costs time, and return the URL of its API."""
         if not self._management:
+            self._evaluate("rabbit:await_startup()")  # its port opens before it accepts plugins
             self._management = free_port()
             place = f'[{{port, {self._management}}}, {{ip, "127.0.0.1"}}]'
             self._evaluate(f"application:set_env(rabbitmq_management, tcp_config, {place})")

@@ -1,4 +1,4 @@
-"""Users of RabbitMQ, managed over its HTTP API (https://www.rabbitmq.com/docs/management)."""
+"""Users and policies of RabbitMQ, accessed over its HTTP API (https://www.rabbitmq.com/docs/management)."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from flowctl.addresses import nodes_of
 from flowctl.broker.rabbit.address import tls_files
 from flowctl.broker.rabbit.arguments import UNTRUSTED, network_exchange
 from flowctl.broker.rabbit.permissions import RESERVED, permissions_of
+from flowctl.broker.rabbit.policies import QueuePolicy, policy_of
 from flowctl.errors import BrokerDenied, BrokerUnavailable, Conflict, InvalidInput, NotFound
 from flowctl.model.access import Account
 
@@ -146,6 +147,19 @@ class RabbitAccounts:
             [row["name"] for row in queues if row["name"] not in own],
             [name for name in names if not name.startswith((_OWN, "amq."))],
         )
+
+    def policies(self) -> list[QueuePolicy]:
+        """Return each queue with the policies that apply to it."""
+        # The policies that the server reports for a queue are statistics, which may be late or disabled.
+        kinds = [
+            self._ask("GET", kind, self._vhost) or [] for kind in ("policies", "operator-policies")
+        ]
+        if not any(kinds):
+            return []
+        rows = self._ask(
+            "GET", "queues", self._vhost, columns="name,arguments", disable_stats="true"
+        )
+        return [policy_of(row["name"], row.get("arguments") or {}, *kinds) for row in rows or []]
 
     def _put_user(self, name: str, login: dict[str, str], tags: list[str]) -> None:
         self._ask("PUT", "users", name, json={**login, "tags": ",".join(tags)})
