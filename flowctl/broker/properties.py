@@ -37,7 +37,7 @@ _OPTIONAL = {
     name: PREFIX + name
     for name in (
         "parent", "plug", "argument", "together", "canvas", "reason", "origin", "replays", "hops",
-        "again", "keyed",
+        "again", "keyed", "due", "scheduled",
     )
 } | {"traceparent": "traceparent"}  # fmt: skip
 """The headers for those fields of a message that are written unchanged, unless they are empty."""
@@ -322,5 +322,6 @@ _READERS: dict[str, tuple[str, Callable[[str, object], object]]] = {
     _GATHERED: ("gathers", _read_gathers),
     PREFIX + "again": ("again", _read_flag),
     PREFIX + "keyed": ("keyed", _read_flag),
+    PREFIX + "scheduled": ("scheduled", _read_flag),
 }
 """The field of a message for each header of flowctl, and the function that checks its value."""

@@ -15,8 +15,8 @@ from flowctl.cli.queues import tell_unserved
 from flowctl.cli.session import session_of
 from flowctl.cli.show import list_kind
 from flowctl.errors import InvalidInput
-from flowctl.model.schedule import Catchup, Schedule
-from flowctl.services import schedules, sockets
+from flowctl.model.schedule import Catchup, Overlap, Schedule
+from flowctl.services import backfills, schedules, sockets
 
 app = command_app(group=True)
 
@@ -66,6 +66,13 @@ def set_(
             "--catchup", help="Missed runs to catch up on: none (skip), the latest (once) or all."
         ),
     ] = None,
+    overlap: Annotated[
+        Overlap | None,
+        typer.Option(
+            "--overlap",
+            help="While a run lasts, further ones start (allow), are skipped, or one waits.",
+        ),
+    ] = None,
 ) -> None:
     """Set the schedule of a socket; omitted options keep their current values."""
     session = session_of(ctx)
@@ -73,8 +80,10 @@ def set_(
         raise InvalidInput("give one of CRON, --every and --at")
     times = Schedule(cron=cron, every=seconds(every), at=at) if cron or every or at else None
     with session.control() as control:
-        row = schedules.put(control, socket, times, payload=payload, timezone=zone, catchup=catchup)
-        _told(session.flags, row.name, row.outlook)
+        row = schedules.put(
+            control, socket, times, payload=payload, timezone=zone, catchup=catchup, overlap=overlap
+        )
+        _report(session.flags, row.name, row.outlook)
 
 
 @app.command(name="rm", epilog="flowctl schedule rm price.refresh")
@@ -83,16 +92,16 @@ def rm(ctx: typer.Context, socket: Name) -> None:
     session = session_of(ctx)
     with session.control() as control:
         name = schedules.take(control, socket)
-        _told(session.flags, name, f"schedule of socket {name} removed")
+        _report(session.flags, name, f"schedule of socket {name} removed")
 
 
 @app.command(name="pause", epilog="flowctl schedule pause price.refresh")
 def pause(ctx: typer.Context, socket: Name) -> None:
-    """Pause a schedule; runs missed while it is paused are skipped."""
+    """Pause a schedule; its runs that have not started are cancelled, and later ones skipped."""
     session = session_of(ctx)
     with session.control() as control:
         row = schedules.pause(control, socket)
-        _told(session.flags, row.name, row.outlook)
+        _report(session.flags, row.name, row.outlook)
 
 
 @app.command(name="resume", epilog="flowctl schedule resume price.refresh")
@@ -101,7 +110,7 @@ def resume(ctx: typer.Context, socket: Name) -> None:
     session = session_of(ctx)
     with session.control() as control:
         row = schedules.pause(control, socket, paused=False)
-        _told(session.flags, row.name, row.outlook)
+        _report(session.flags, row.name, row.outlook)
 
 
 @app.command(name="fire", epilog="flowctl schedule fire price.refresh")
@@ -110,9 +119,37 @@ def fire(ctx: typer.Context, socket: Name) -> None:
     session = session_of(ctx)
     with session.control() as control:
         call = schedules.fire(control, socket)
-        _told(session.flags, socket, f"{socket} called: {call}")
+        _report(session.flags, socket, f"{socket} called: {call}")
         tell_unserved(session, control, [sockets.find(control, socket).queue])
 
 
-def _told(flags: Flags, name: str, sentence: str) -> None:
+@app.command(
+    name="backfill",
+    epilog="flowctl schedule backfill price.refresh --from 2026-11-01 --to 2026-11-30",
+)
+def backfill(
+    ctx: typer.Context,
+    socket: Name,
+    start: Annotated[
+        str,
+        typer.Option(
+            "--from", help="First time, such as 2026-11-01, 2026-11-01T14:00 or 3d (ago)."
+        ),
+    ],
+    end: Annotated[str, typer.Option("--to", help="Last time, included (default: now).")] = "",
+) -> None:
+    """Run the past due times of a schedule that have not run.
+
+    Times without an offset are in the time zone of the schedule. `flowctl schedule pause` stops a backfill.
+    """
+    session = session_of(ctx)
+    with session.control() as control:
+        done = backfills.request(control, socket, start, end)
+        document = {"due": [due.isoformat() for due in done.due], "covered": done.covered}
+        show_done(session.flags, "schedule", done.socket.name, done.sentence, document)
+        if done.due:
+            tell_unserved(session, control, [done.socket.queue])
+
+
+def _report(flags: Flags, name: str, sentence: str) -> None:
     show_done(flags, "schedule", name, sentence, {})

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable, Iterator, Sequence
+from datetime import datetime
 from typing import Any
 
 from flowctl.client.handles import Handle
@@ -134,6 +135,20 @@ class Socket(PatternPart):
         record = self._find()
         ids = self._publish(record, payloads, key=key, delay=delay)
         return [Handle(self._session, pending_of(record, [call_id]), record) for call_id in ids]
+
+    def backfill(self, start: datetime | str, end: datetime | str = "") -> list[datetime]:
+        """Run the due times of the schedule from `start` to `end` (default: now) that have not run; return them.
+
+        Times without an offset are in the time zone of the schedule.
+
+        Raises:
+            InvalidInput: the socket has no schedule, or the range is invalid or too long.
+            Refused: another user locked the processor.
+        """
+        from flowctl.services import backfills
+
+        address = self._session.address(self._name)
+        return backfills.request(self._session.control, address, str(start), str(end)).due
 
     def _stream(self, values: Iterable[object], ahead: int) -> Iterator[Handle]:
         def ask(some: Sequence[object]) -> list[Handle]:

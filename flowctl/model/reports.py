@@ -68,7 +68,12 @@ class Fire(Struct, frozen=True, kw_only=True):
     """`network.processor.socket`."""
     due_at: datetime
     call_id: CallId
-    """Empty if the run was skipped."""
+    """Empty if the run was skipped, or waits."""
+    sent_at: datetime | None = None
+    waiting_since: datetime | None = None
+    """Set while the scheduler still has to send the call."""
+    backfill: bool = False
+    """It makes up for a past time, so `overlap` delays it but never skips it."""
     missed: str = ""
     """Description of skipped runs, for the event that reports them."""
 

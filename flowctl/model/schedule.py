@@ -18,10 +18,21 @@ class Catchup(StrEnum):
     ALL = "all"
 
 
+class Overlap(StrEnum):
+    """What happens at a due time while the previous run has not ended."""
+
+    ALLOW = "allow"  # it runs, too
+    SKIP = "skip"
+    QUEUE_ONE = "queue-one"  # the latest runs afterwards
+
+
 class Schedule(Struct, frozen=True, kw_only=True):
     """Times at which a socket is called. Exactly one of cron, every and at is set."""
 
-    cron: Annotated[str, RecipeKey("Cron expression with five or six fields.", "some_text")] = ""
+    cron: Annotated[
+        str,
+        RecipeKey("Cron expression: five or six fields, or a name such as @daily.", "some_text"),
+    ] = ""
     every: Annotated[float, RecipeKey("Call the socket at this interval.", "span")] = 0.0
     at: Annotated[str, RecipeKey("Call the socket once, at this time.", "moment")] = ""
     """ISO time with an offset."""
@@ -31,9 +42,15 @@ class Schedule(Struct, frozen=True, kw_only=True):
         Catchup,
         RecipeKey("Missed runs to catch up on: none (skip), the latest (once) or all."),
     ] = Catchup.ONCE
+    overlap: Annotated[
+        Overlap,
+        RecipeKey("While a run lasts, further ones start (allow), are skipped, or one waits."),
+    ] = Overlap.ALLOW
     paused: Annotated[bool, RecipeKey("Pause the schedule.")] = False
     """Runs that are missed during a pause are not caught up on."""
 
     def has_times_of(self, other: Schedule | None) -> bool:
-        """Return whether both have the same times; their payloads may differ."""
-        return other is not None and structs.replace(self, payload=other.payload) == other
+        """Return whether both have the same times; payload and overlap may differ."""
+        if other is None:
+            return False
+        return structs.replace(self, payload=other.payload, overlap=other.overlap) == other

@@ -7,14 +7,15 @@ skipped by a clock change is due right after the gap, one that occurs twice is d
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from datetime import UTC, datetime, timedelta
-from itertools import islice, takewhile
+from datetime import UTC, datetime, timedelta, tzinfo
+from itertools import groupby, islice, takewhile
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from cronsim import CronSim, CronSimError
 from msgspec import Struct
 
 from flowctl.errors import InvalidInput
+from flowctl.model.cron import standard_cron
 from flowctl.model.schedule import Catchup, Schedule
 
 TOLERANCE = timedelta(seconds=30)
@@ -96,6 +97,43 @@ def next_due(
     return next(_dues(schedule, after, after if since is None else since), None)
 
 
+def times_between(
+    schedule: Schedule, anchor: datetime, start: datetime, end: datetime
+) -> Iterator[datetime]:
+    """Yield the due times from `start` to `end`, both included; those of `every` are aligned to `anchor`.
+
+    Raises:
+        InvalidInput: the schedule is invalid.
+    """
+    before = start.astimezone(UTC) - _INSTANT
+    if schedule.every > 0:
+        anchor = before - (before - anchor) % timedelta(seconds=schedule.every)
+    dues = takewhile(lambda due: due <= end, _dues(schedule, anchor, before))
+    # Several times in a gap of the clock are due at the same moment.
+    return (due for due, _ in groupby(dues))
+
+
+def zone_of(schedule: Schedule) -> tzinfo:
+    """Return the time zone of a schedule.
+
+    Raises:
+        InvalidInput: this host does not know it.
+    """
+    try:
+        return UTC if schedule.timezone == "UTC" else ZoneInfo(schedule.timezone)
+    except (ZoneInfoNotFoundError, ValueError) as error:
+        raise InvalidInput(f'unknown time zone "{schedule.timezone}"') from error
+
+
+def due_text(schedule: Schedule, due: datetime) -> str:
+    """Return a due time as messages carry it: in the zone of the schedule, so that its date is right.
+
+    >>> due_text(Schedule(timezone="Europe/Berlin"), datetime(2026, 6, 30, 22, tzinfo=UTC))
+    '2026-07-01T00:00:00+02:00'
+    """
+    return due.astimezone(zone_of(schedule)).isoformat()
+
+
 def _until(schedule: Schedule, after: datetime, end: datetime) -> Iterator[datetime]:
     return takewhile(lambda due: due <= end, _dues(schedule, after, after))
 
@@ -124,13 +162,9 @@ def _cron_dues(schedule: Schedule, since: datetime) -> Iterator[datetime]:
 
 
 def _cron(schedule: Schedule, start: datetime, *, reverse: bool = False) -> Iterator[datetime]:
+    start = start.astimezone(zone_of(schedule))
     try:
-        zone = ZoneInfo(schedule.timezone)
-    except (ZoneInfoNotFoundError, ValueError) as error:
-        raise InvalidInput(f'unknown time zone "{schedule.timezone}"') from error
-    start = start.astimezone(UTC if schedule.timezone == "UTC" else zone)
-    try:
-        times: Iterator[datetime] = CronSim(schedule.cron, start, reverse=reverse)
+        times: Iterator[datetime] = CronSim(standard_cron(schedule.cron), start, reverse=reverse)
     except CronSimError as error:
         raise InvalidInput(f'cron "{schedule.cron}": {error}') from error
     return times

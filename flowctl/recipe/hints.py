@@ -69,6 +69,7 @@ _WORDS = {
         "payload": "args kwargs arguments_json data input op_kwargs op_args body value params",
         "timezone": "tz time_zone",
         "catchup": "backfill misfire missed coalesce starting_deadline_seconds persistent",
+        "overlap": "concurrency_policy max_active_runs max_instances overlap_policy",
         "paused": "suspend suspended is_paused_upon_creation disabled",
         "queue: {ttl: ...}": "expires expiration ttl message_ttl",
         "queue: {max_length: ...}": "max_length maxsize max_size limit",

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from datetime import UTC, datetime
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from cronsim import CronSim, CronSimError
 
+from flowctl.model.cron import NICKNAMES, standard_cron
 from flowctl.model.schedule import Schedule
 from flowctl.recipe.diagnostics import Notes
 
@@ -17,15 +19,6 @@ _RANGES = {
     "day-of-month": "a day that these months have (1 to 31, L, LW)",
     "month": "within 1 to 12 or JAN to DEC",
     "day-of-week": "within 0 to 7 or SUN to SAT",
-}
-_NICKNAMES = {
-    "@hourly": "0 * * * *",
-    "@daily": "0 0 * * *",
-    "@midnight": "0 0 * * *",
-    "@weekly": "0 0 * * 0",
-    "@monthly": "0 0 1 * *",
-    "@yearly": "0 0 1 1 *",
-    "@annually": "0 0 1 1 *",
 }
 _SOME_DAY = datetime(2000, 1, 1, tzinfo=UTC)
 
@@ -48,15 +41,16 @@ def cron_problem(cron: str) -> str:
     >>> cron_problem("61 * * * *")
     'its minute "61" is not within 0 to 59'
     """
-    fields = cron.split()
-    if cron in _NICKNAMES:
-        return f'write "{_NICKNAMES[cron]}" instead'
+    standard = standard_cron(cron)
+    fields = standard.split()
+    if standard.lstrip().startswith("@"):
+        return f"the names are {', '.join(NICKNAMES)}; for an interval use every"
     if len(fields) not in {5, 6}:
         return f"it has {len(fields)} fields, not five (minute hour day month weekday)"
     try:
-        CronSim(cron, _SOME_DAY)
+        CronSim(standard, _SOME_DAY)
     except CronSimError as error:
-        return _bad_field(str(error), fields)
+        return _bad_field(str(error), cron.split())
     except (ValueError, RecursionError) as error:
         return str(error)
     return ""
@@ -67,6 +61,10 @@ def _bad_field(reason: str, fields: list[str]) -> str:
     if name not in _RANGES:
         return reason[:1].lower() + reason[1:]
     index = list(_RANGES).index(name) - (len(fields) == 5)
+    if "?" in fields[index]:
+        return f'its {name} is "{fields[index]}", but ? can only replace a whole day or weekday'
+    if re.search(r"/(?!0*[1-9]\d*(,|$))", fields[index]):
+        return f'the step of its {name} "{fields[index]}" is not a number from 1'
     return f'its {name} "{fields[index]}" is not {_RANGES[name]}'
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta, tzinfo
 
 from flowctl.errors import InvalidInput
 from flowctl.recipe.units import seconds_of
@@ -57,11 +57,13 @@ def seconds(text: str) -> float:
     return found
 
 
-def moment(text: str, now: datetime, *, is_end: bool = False) -> datetime | None:
+def moment(
+    text: str, now: datetime, *, is_end: bool = False, zone: tzinfo | None = None
+) -> datetime | None:
     """Convert `10m`, `2 h ago`, `yesterday 03:10` or a time in any format that flowctl prints to a datetime.
 
-    A number alone means seconds ago. A time without an offset is local. With `is_end` the result is the
-    last moment of the given second, minute or day. An empty text returns None.
+    A number alone means seconds ago. A time without an offset is in `zone`, by default local. With `is_end`
+    the result is the last moment of the given second, minute or day. An empty text returns None.
 
     Raises:
         InvalidInput: the time is malformed.
@@ -75,29 +77,39 @@ def moment(text: str, now: datetime, *, is_end: bool = False) -> datetime | None
         raise InvalidInput(f"{text} looks like a Unix time", remedy=f"write {_TIMES}")
     if _LENGTH.fullmatch(text):
         return now - timedelta(seconds=seconds(text))
-    try:
-        at = _read(text.replace(" UTC", "Z"), now, is_end=is_end)
-    except ValueError as error:
-        raise InvalidInput(f'invalid time "{text}"', remedy=f"write {_TIMES}") from error
     precision = next(length for form, length in _PRECISIONS if form.search(text))
-    return at + precision - timedelta(microseconds=1) if is_end else at
+    try:
+        at = _read(text.replace(" UTC", "Z"), now, zone, is_end=is_end)
+        if not is_end:
+            return at
+        after = at + precision
+        if precision.days:  # a day with a clock change has 23 or 25 hours
+            after = _in_zone(at.astimezone(zone).replace(tzinfo=None) + precision, zone)
+    except (ValueError, OverflowError) as error:
+        raise InvalidInput(f'invalid time "{text}"', remedy=f"write {_TIMES}") from error
+    return after - timedelta(microseconds=1)
 
 
-def _read(text: str, now: datetime, *, is_end: bool) -> datetime:
+def _read(text: str, now: datetime, zone: tzinfo | None, *, is_end: bool) -> datetime:
     """Parse a time; a missing date or year is that of the latest matching moment in the past."""
-    today = now.astimezone()
+
+    def parse(complete: str) -> datetime:
+        # If a clock change repeats the time, a range includes both.
+        at = datetime.fromisoformat(complete)
+        return at if at.tzinfo else _in_zone(at.replace(fold=int(is_end)), zone)
+
+    today = now.astimezone(zone)
     if found := _YESTERDAY.match(text):
-        return _local(f"{today - timedelta(days=1):%Y-%m-%d} {text[found.end() :]}", is_end)
+        return parse(f"{today - timedelta(days=1):%Y-%m-%d} {text[found.end() :]}")
     if _OF_DAY.match(text):
-        at, before = _local(f"{today:%Y-%m-%d} {text}", is_end), today - timedelta(days=1)
-        return at if at <= now else _local(f"{before:%Y-%m-%d} {text}", is_end)
+        at, before = parse(f"{today:%Y-%m-%d} {text}"), today - timedelta(days=1)
+        return at if at <= now else parse(f"{before:%Y-%m-%d} {text}")
     if _OF_YEAR.match(text):
-        at = _local(f"{today.year}-{text}", is_end)
-        return at if at <= now else _local(f"{today.year - 1}-{text}", is_end)
-    return _local(text, is_end)
+        at = parse(f"{today.year}-{text}")
+        return at if at <= now else parse(f"{today.year - 1}-{text}")
+    return parse(text)
 
 
-def _local(text: str, is_end: bool) -> datetime:
-    """Parse a local time; if a clock change repeats it, use the first one, or the second with `is_end`."""
-    at = datetime.fromisoformat(text)
-    return at if at.tzinfo else at.replace(fold=int(is_end)).astimezone()
+def _in_zone(wall_time: datetime, zone: tzinfo | None) -> datetime:
+    """Return a time without an offset as one with a fixed offset; without a zone it is local."""
+    return wall_time.replace(tzinfo=zone).astimezone(UTC) if zone else wall_time.astimezone()

@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from datetime import datetime
 
 from msgspec.structs import replace
 
-from flowctl.errors import InvalidInput
+from flowctl.errors import InvalidInput, NotFound
+from flowctl.model.calls import Call
 from flowctl.model.flow import Socket
 from flowctl.model.ids import CallId
-from flowctl.model.schedule import Catchup, Schedule
+from flowctl.model.schedule import Catchup, Overlap, Schedule
 from flowctl.model.states import Desired
 from flowctl.model.summaries import ScheduleRow
-from flowctl.planning.schedule import next_due
-from flowctl.services import calls, sockets
+from flowctl.planning.schedule import due_text, next_due
+from flowctl.services import calls, publishing, sockets
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 
@@ -50,6 +52,7 @@ def put(
     payload: str = "",
     timezone: str = "",
     catchup: Catchup | None = None,
+    overlap: Overlap | None = None,
 ) -> ScheduleRow:
     """Set or change the schedule of a socket; omitted values are kept.
 
@@ -75,6 +78,8 @@ def put(
         wanted = replace(wanted, timezone=timezone)
     if catchup is not None:
         wanted = replace(wanted, catchup=catchup)
+    if overlap is not None:
+        wanted = replace(wanted, overlap=overlap)
     _write(control, found, wanted)
     return _now(control, found)
 
@@ -107,25 +112,46 @@ def pause(control: Control, address: str, *, paused: bool = True) -> ScheduleRow
     Raises:
         InvalidInput: it has no schedule.
     """
-    found = _scheduled(control, address)
+    found = scheduled_socket(control, address)
     assert found.spec.schedule is not None
     _write(control, found, replace(found.spec.schedule, paused=paused))
     return _now(control, found)
 
 
 def fire(control: Control, address: str) -> CallId:
-    """Call a socket now with the input of its schedule; return the call ID.
+    """Call a socket now with the input of its schedule, and now as its due time; return the call ID.
 
     Raises:
         InvalidInput: it has no schedule.
     """
-    found = _scheduled(control, address)
+    found = scheduled_socket(control, address)
     assert found.spec.schedule is not None
     payload = calls.json_payload(found.spec.schedule.payload)
-    return calls.send(control, found, [payload])[0]
+    (message,) = calls.messages(control, found, [payload])
+    due = due_text(found.spec.schedule, control.clock.now())
+    publishing.publish(control, found, [replace(message, due=due)])
+    return message.id
 
 
-def _scheduled(control: Control, address: str) -> Socket:
+def due_of(control: Control, call: Call) -> str:
+    """Return the due time that a recorded call had, as for `Message.due`; empty if no schedule started it."""
+    with suppress(NotFound):
+        while (fired := control.store.scheduling.fire_of(call.run_id)) is None:
+            first = control.store.traffic.call(call.run_id)
+            if not first.replays:
+                return ""
+            call = control.store.traffic.call(first.replays)
+        socket = sockets.find(control, fired.socket.replace(".", "/", 1))
+        return due_text(socket.spec.schedule or Schedule(), fired.due_at)
+    return ""
+
+
+def scheduled_socket(control: Control, address: str) -> Socket:
+    """Return a socket that has a schedule.
+
+    Raises:
+        InvalidInput: it has none.
+    """
     found = sockets.find(control, address)
     if found.spec.schedule is None:
         raise InvalidInput(f"{found.name} has no schedule", remedy="flowctl ls schedules")
@@ -138,7 +164,7 @@ def take(control: Control, address: str) -> str:
     Raises:
         InvalidInput: it has no schedule.
     """
-    found = _scheduled(control, address)
+    found = scheduled_socket(control, address)
     _write(control, found, None)
     return found.name
 

@@ -12,10 +12,13 @@ from peewee import SQL, fn
 from flowctl.model.fleet import Lease
 from flowctl.model.messages import Outgoing
 from flowctl.model.reports import Fire, Sample
+from flowctl.model.states import CallStatus
+from flowctl.state.bulk_sql import insert_rows
 from flowctl.state.database import Repository, reading, telemetry_writing, writing
-from flowctl.state.fields import moment
+from flowctl.state.fields import micros, moment
 from flowctl.state.outbox import put
 from flowctl.state.rows import (
+    bump_revision,
     check_term,
     delete,
     expire,
@@ -26,9 +29,12 @@ from flowctl.state.rows import (
     update,
     within,
 )
-from flowctl.state.traffic_tables import FireRow, LeaseRow, SampleRow
+from flowctl.state.traffic_tables import CallRow, FireRow, LeaseRow, SampleRow
 
+KEPT_RUNS = 1000
+"""Due times of each socket that are kept however old they are, so that a backfill knows what has run."""
 _LEADER = LeaseRow.name == "leader"
+_WAITS = FireRow.waiting_since.is_null(is_null=False)
 
 
 class Scheduling(Repository):
@@ -77,7 +83,8 @@ class Scheduling(Repository):
     def fire(self, fires: Sequence[tuple[Fire, Outgoing | None]], *, term: int | None) -> int:
         """Write the messages of due times into the outbox, once each; return how many were new.
 
-        A due time without a message is only recorded, so that no later leader fires it.
+        A due time without a message is only recorded, so that no later leader fires it. One that waits is
+        replaced.
 
         Raises:
             Conflict: another term has begun.
@@ -86,6 +93,54 @@ class Scheduling(Repository):
         new = [(fire, outgoing) for fire, outgoing in fires if self._first(fire)]
         put(self.database, [(fire.socket, outgoing) for fire, outgoing in new if outgoing])
         return len(new)
+
+    @writing
+    def backfill(self, socket: str, due_times: Sequence[datetime]) -> None:
+        """Let the scheduler run due times of a socket, also those that were skipped or cancelled."""
+        bump_revision(self.database)  # wakes the scheduler
+        now = micros(self.database.clock.now())
+        rows = [(socket, micros(due), "", now, True) for due in due_times]
+        names = ("socket", "due_at", "call_id", "waiting_since", "backfill")
+        again = ", ".join(f"{name} = excluded.{name}" for name in names[2:])
+        rule = f"ON CONFLICT (socket, due_at) DO UPDATE SET {again}"
+        insert_rows(self.database, "fire", names, rows, rule)
+
+    @reading
+    def covered_times(self, socket: str, start: datetime, end: datetime) -> list[datetime]:
+        """Return the due times in a range that wait, or have a call that was not cancelled; oldest first."""
+        cancelled = CallRow.select(SQL("1")).where(
+            CallRow.id == FireRow.call_id, CallRow.status == CallStatus.CANCELLED
+        )
+        query = FireRow.select(FireRow.due_at).where(
+            FireRow.socket == socket,
+            FireRow.due_at >= start,
+            FireRow.due_at <= end,
+            _WAITS | ((FireRow.call_id != "") & ~fn.EXISTS(cancelled)),
+        )
+        return [due for (due,) in self.database.rows(query.order_by(FireRow.due_at))]
+
+    @reading
+    def waiting_fires(self) -> list[Fire]:
+        """Return the due times of all sockets that are still to be sent, oldest first."""
+        return load(self.database, Fire, FireRow, _WAITS, order=(FireRow.due_at,))
+
+    @reading
+    def last_sent(self, socket: str) -> Fire | None:
+        """Return the due time of a socket whose call was sent last."""
+        # Schedulers of earlier releases record no `sent_at`.
+        order = fn.COALESCE(FireRow.sent_at, FireRow.due_at).desc(), FireRow.due_at.desc()
+        return self._one_fire(order, FireRow.socket == socket, FireRow.call_id != "")
+
+    @reading
+    def fire_of(self, run_id: str) -> Fire | None:
+        """Return the due time at which a schedule started a run."""
+        return self._one_fire((FireRow.due_at,), FireRow.call_id == run_id)
+
+    def _one_fire(self, order: Sequence[Any], *where: Any) -> Fire | None:
+        names = ("socket", "due_at", "call_id", "sent_at")
+        query = FireRow.select(*(getattr(FireRow, name) for name in names)).where(*where)
+        rows = self.database.rows(query.order_by(*order).limit(1))
+        return Fire(**dict(zip(names, rows[0], strict=True))) if rows else None
 
     @reading
     def last_fire(self, socket: str, *, called: bool = False) -> datetime | None:
@@ -123,7 +178,7 @@ class Scheduling(Repository):
         return load(self.database, Sample, SampleRow, *where, order=(SampleRow.at,))
 
     def expire(self, before: datetime) -> int:
-        """Delete older samples and due times, except the last of each socket; return their number."""
+        """Delete older samples and due times, except the last `KEPT_RUNS` of each socket; return their number."""
         gone, is_over = self._expire_fires(before), False
         while not is_over:
             count, is_over = self._expire_samples(before)
@@ -132,19 +187,38 @@ class Scheduling(Repository):
 
     @writing
     def _expire_fires(self, before: datetime) -> int:
+        is_old = (
+            FireRow.due_at < before,
+            FireRow.sent_at.is_null() | (FireRow.sent_at < before),
+            FireRow.waiting_since.is_null(),
+        )
         later = FireRow.alias("later")
         newer = later.select(SQL("1")).where(
-            later.socket == FireRow.socket, later.due_at > FireRow.due_at, later.call_id != ""
+            later.socket == FireRow.socket, later.due_at > FireRow.due_at
         )
-        return delete(self.database, FireRow, FireRow.due_at < before, fn.EXISTS(newer))
+        gone = delete(self.database, FireRow, *is_old, FireRow.call_id == "", fn.EXISTS(newer))
+        ran = FireRow.select(FireRow.socket).where(FireRow.call_id != "")
+        crowded = ran.group_by(FireRow.socket).having(fn.COUNT(SQL("*")) > KEPT_RUNS)
+        for (socket,) in self.database.rows(crowded):
+            newest = ran.select(FireRow.due_at).where(FireRow.socket == socket)
+            last_kept = newest.order_by(FireRow.due_at.desc()).offset(KEPT_RUNS - 1).limit(1)
+            for (due,) in self.database.rows(last_kept):
+                older = FireRow.socket == socket, FireRow.due_at < due
+                gone += delete(self.database, FireRow, *is_old, *older)
+        return gone
 
     @writing
     def _expire_samples(self, before: datetime) -> tuple[int, bool]:
         return expire(self.database, SampleRow, before)
 
     def _first(self, fire: Fire) -> bool:
-        row = {"socket": fire.socket, "due_at": fire.due_at, "call_id": fire.call_id}
-        if not self.database.change(FireRow.insert(**row).on_conflict_ignore()):
+        row = {name: value for name, value in structs.asdict(fire).items() if name != "missed"}
+        statement = FireRow.insert(**row).on_conflict(
+            conflict_target=[FireRow.socket, FireRow.due_at],
+            preserve=[FireRow.call_id, FireRow.sent_at, FireRow.waiting_since],
+            where=_WAITS,
+        )
+        if not self.database.change(statement):
             return False
         if fire.missed:
             network, _, socket = fire.socket.partition(".")

@@ -75,7 +75,7 @@ SUBCOMMANDS = {
     "errors": frozenset({"ls", "show", "retry", "rm"}),
     "host": frozenset({"install", "upgrade", "status", "remove", "passwd"}),
     "queue": frozenset({"ls", "peek", "purge", "rm", "trash", "retry", "move"}),
-    "schedule": frozenset({"ls", "set", "rm", "pause", "resume", "fire"}),
+    "schedule": frozenset({"ls", "set", "rm", "pause", "resume", "fire", "backfill"}),
     "task": frozenset({"ls", "functions", "code", "edit"}),
 }
 """The subcommands of those commands that share their name with a view."""

@@ -23,6 +23,7 @@ SCHEDULES = (
     Field("next", show=_moment),
     Field("last", show=age),
     Field("catchup", lambda row: row.schedule.catchup),
+    Field("overlap", lambda row: row.schedule.overlap, wide=True),
     Field("payload", lambda row: row.schedule.payload, short(48)),
 )
 schedules = partial(build, "schedules", SCHEDULES)

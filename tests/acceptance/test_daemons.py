@@ -133,6 +133,46 @@ def test_a_schedule_fires_each_due_time_once_whoever_leads(cluster: Cluster) -> 
         assert max(Counter(net.executions()).values()) == 1
 
 
+DUE = """
+def tick(_payload, context):
+    if context.attempt == 1:
+        raise ValueError("once")
+    return context.due_at.isoformat()
+
+def after(due, context):
+    return [due, context.due]
+"""
+
+
+def test_the_due_time_of_a_backfill_survives_retries_plugs_and_replays(cluster: Cluster) -> None:
+    with stage(cluster, "dues") as net:
+        processor = net.coded(DUE, "after", retry={"max": 1, "backoff": "10ms"})
+        times = {"cron": "@daily", "timezone": "Asia/Tokyo", "overlap": "skip", "paused": True}
+        processor["sockets"]["tick"] = times
+        net.apply({"a": processor}, ["a.tick -> a.after"])
+        net.say("schedule", "backfill", "a.tick", "--from", "2025-01-01", "--to", "2025-01-02")
+        first, second = net.settled("a.after", 2)
+        days = [f"2025-01-0{day}T00:00:00+09:00" for day in (1, 2)]
+        assert net.values([first.id, second.id]) == [[day, day] for day in days]
+        net.say("replay", first.id)
+        assert net.value(net.settled("a.after", 3)[-1].id) == [days[0], days[0]]
+
+
+def test_a_pause_cancels_queued_runs_but_not_the_running_one(cluster: Cluster) -> None:
+    with stage(cluster, "pile") as net:
+        processor = net.coded(STEPS)
+        processor["sockets"] = {"gated": {"every": "200ms", "payload": 1}}
+        net.apply({"a": processor})
+        until(lambda: net.executions() and net.ready("a.gated") >= 3, "runs pile up")
+        net.say("schedule", "pause", "a.gated")
+        net.say("schedule", "fire", "a.gated")
+        net.say("cancel", "0" * 32)  # returns when the workers have read all earlier changes
+        net.open_gate()
+        net.settled("a.gated", 2)
+        until(lambda: len(net.calls("a.gated", CallStatus.CANCELLED)) >= 3, "the others end")
+        assert net.executions() == ["1", "1"]
+
+
 def test_stop_start_pause_resume_restart_lose_nothing(cluster: Cluster) -> None:
     with stage(cluster, "steer") as net:
         net.apply({"a": net.coded(STEPS, "step"), "b": net.coded(STEPS, "step")})

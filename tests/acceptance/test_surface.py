@@ -54,6 +54,7 @@ schedule ls
 schedule pause surface/p.tick
 schedule resume surface/p.tick
 schedule fire surface/p.tick
+schedule backfill surface/p.tick --from 2h
 schedule set surface/p.tick --every 2h
 schedule rm surface/p.tick
 task ls

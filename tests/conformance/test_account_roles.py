@@ -140,6 +140,13 @@ def lead(store: Store) -> None:
     store.retention.propose({"calls": float(next(_NUMBERS))})
 
 
+def backfill(store: Store) -> None:
+    due = stores.NOON - timedelta(days=next(_NUMBERS))
+    for _ in range(2):  # the second time changes the row
+        store.scheduling.backfill("shop.parse.tick", [due])
+    assert store.scheduling.covered_times("shop.parse.tick", due, due) == [due]
+
+
 def add_token(store: Store) -> None:
     now, name = store._database.clock.now(), fresh()
     token = Token(name=name, role=Role.VIEWER, networks=(), created_by="", created_at=now, expires_at=None)  # fmt: skip
@@ -186,6 +193,7 @@ ACTS: dict[Callable[[Store], object], str] = {
     scale: f"{OPERATORS} scheduler",
     start_and_stop: OPERATORS,
     stop_agent: OPERATORS,
+    backfill: f"{OPERATORS} scheduler",
     write_history: OPERATORS,
     change_recipe: DEVELOPERS,
     add_network: DEVELOPERS,

@@ -46,6 +46,8 @@ ARGUMENTS = {
     "queue.move": "orders.store.save",
     "message.move": "orders.store.save",
     "schedule.set": "every 5m",
+    "schedule.overlap": "skip",
+    "schedule.backfill": "5d to 2d",
     "call.again": '{"n": 2}',
 }
 OPPOSITES = {"processor.resume": "processor.pause", "agent.resume": "agent.drain"}

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from flowctl.errors import InvalidInput
-from flowctl.model.schedule import Schedule
+from flowctl.model.schedule import Overlap, Schedule
 from flowctl.recipe.units import parse_duration
-from flowctl.services import schedules
+from flowctl.services import backfills, schedules
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.tui.actions import Effect, change, command
@@ -49,6 +49,32 @@ def _set_arguments(target: Target, argument: str) -> list[str]:
     return [target.address, *([f"--{head}", rest] if head in ("every", "at") else [argument])]
 
 
+def _set_overlap(control: Control, target: Target, argument: str) -> str:
+    if argument not in tuple(Overlap):
+        raise InvalidInput(f'invalid overlap "{argument}"', remedy=f"use {', '.join(Overlap)}")
+    row = schedules.put(control, target.address, None, overlap=Overlap(argument))
+    return f"{row.name}: overlap {argument}"
+
+
+def _overlap_arguments(target: Target, argument: str) -> list[str]:
+    return [target.address, "--overlap", argument]
+
+
+def _range(argument: str) -> tuple[str, str]:
+    """Split `FROM to TO`; the end may be omitted."""
+    start, _, end = argument.partition(" to ")
+    return start.strip(), end.strip()
+
+
+def _backfill(control: Control, target: Target, argument: str) -> str:
+    return backfills.request(control, target.address, *_range(argument)).sentence
+
+
+def _backfill_arguments(target: Target, argument: str) -> list[str]:
+    start, end = _range(argument)
+    return [target.address, "--from", start, *(["--to", end] if end else [])]
+
+
 def _is_paused(target: Target) -> bool:
     return target.document.get("status") == "paused"
 
@@ -78,6 +104,20 @@ class Schedules(ListView):
             Effect(
                 command("schedule set", _set_arguments), _set, "schedule",
                 argument="(*/5 * * * *, every 5m, at 2030-01-31T06:00Z)",
+            ),
+        ),
+        change(
+            "schedule.overlap", "O", "set whether runs may overlap", Danger.MILD,
+            Effect(
+                command("schedule set", _overlap_arguments), _set_overlap, "overlap",
+                argument="(allow, skip, queue-one)",
+            ),
+        ),
+        change(
+            "schedule.backfill", "B", "run past due times that have not run", Danger.MODERATE,
+            Effect(
+                command("schedule backfill", _backfill_arguments), _backfill, "backfill",
+                argument="(2026-11-01 to 2026-11-30, 3d)",
             ),
         ),
         change(

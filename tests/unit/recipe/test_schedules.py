@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from flowctl.model.cron import NICKNAMES
 from flowctl.model.schedule import Schedule
 from flowctl.recipe.diagnostics import Notes
 from flowctl.recipe.schedules import check_schedule, cron_problem
@@ -27,7 +28,11 @@ def test_good_expressions_are_fine(cron: str) -> None:
             'its day-of-month "30" is not a day that these months have (1 to 31, L, LW)',
         ),
         ("* * * *", "it has 4 fields, not five (minute hour day month weekday)"),
-        ("@daily", 'write "0 0 * * *" instead'),
+        ("0 22-24 * * *", 'its hour "22-24" is not within 0 to 23'),
+        ("0 25-2 * * *", 'its hour "25-2" is not within 0 to 23'),
+        ("0 22-2/0 * * *", 'the step of its hour "22-2/0" is not a number from 1'),
+        ("? 0 * * *", 'its minute is "?", but ? can only replace a whole day or weekday'),
+        ("@reboot", f"the names are {', '.join(NICKNAMES)}; for an interval use every"),
         ("x * * * *", 'its minute "x" is not within 0 to 59'),
     ],
 )

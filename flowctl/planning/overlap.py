@@ -1,0 +1,35 @@
+"""Which due times of a schedule run now, wait or are skipped, by its `overlap`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from flowctl.model.reports import Fire
+from flowctl.model.schedule import Overlap
+from flowctl.planning.schedule import AT_ONCE
+
+
+class OverlapDecision(NamedTuple):
+    """What becomes of due times; each list has the oldest first."""
+
+    send: list[Fire]
+    wait: list[Fire]
+    skip: list[Fire]
+
+
+def decide_overlap(overlap: Overlap, fires: Sequence[Fire], *, is_busy: bool) -> OverlapDecision:
+    """Decide about the new and the waiting due times of a socket; those of a backfill are never skipped.
+
+    `is_busy` is whether the previous run has not ended.
+    """
+    ordered = sorted(fires, key=lambda fire: fire.due_at)
+    if overlap is Overlap.ALLOW:
+        late = [fire for fire in ordered if fire.backfill]
+        regular = [fire for fire in ordered if not fire.backfill]
+        return OverlapDecision([*late[:AT_ONCE], *regular], late[AT_ONCE:], [])
+    send, rest = ([], ordered) if is_busy else (ordered[:1], ordered[1:])
+    regular = [fire for fire in rest if not fire.backfill]
+    skip = regular[:-1] if overlap is Overlap.QUEUE_ONE else regular
+    skipped = {fire.due_at for fire in skip}
+    return OverlapDecision(send, [fire for fire in rest if fire.due_at not in skipped], skip)

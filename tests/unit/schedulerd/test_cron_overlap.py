@@ -1,0 +1,271 @@
+"""Due times while the previous run lasts, and backfills."""
+
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from msgspec.structs import replace
+
+from flowctl.broker.base import QueueSpec
+from flowctl.errors import Denied, InvalidInput, Refused
+from flowctl.model.access import Role, Token
+from flowctl.model.flow import SocketSpec
+from flowctl.model.locks import Lock
+from flowctl.model.schedule import Catchup, Overlap, Schedule
+from flowctl.model.states import CallStatus
+from flowctl.services import backfills, change_log, schedules
+from schedulerd.cron import LONGEST, Cron
+from schedulerd.flow_cache import FlowCache
+from tests import stores
+
+QUEUE, SOCKET = "shop.parse.tick", "shop/parse.tick"
+EXCLUSIVE = [Overlap.SKIP, Overlap.QUEUE_ONE]
+
+
+class Floor:
+    """A schedule with its scheduler; the test plays the worker."""
+
+    def __init__(self, control, clock, declare, term, *, fails_over):
+        self.control, self.clock, self._declare, self._term = control, clock, declare, term
+        self._fails_over, self._cron = fails_over, None
+        control.broker.declare([QueueSpec(name=QUEUE)])
+
+    def schedule(self, **fields):
+        socket = SocketSpec(name="tick", task="tick", schedule=Schedule(**fields))
+        self._declare(parse={"sockets": (socket,)})
+        self.after(0)
+
+    def after(self, seconds):
+        self.clock.pass_(seconds)
+        if self._fails_over or self._cron is None:
+            self._cron = Cron(self.control, FlowCache(self.control), self._term)
+        return self._cron.fire(self.clock.now())
+
+    def rest(self):
+        return self._cron.rest(self.clock.now())
+
+    def take(self, status=CallStatus.FINISHED):
+        messages = self.control.broker.peek(QUEUE, limit=20_000)
+        self.control.broker.purge(QUEUE)
+        for message in messages:
+            self.record(message.id, message.run_id, status)
+        return messages
+
+    def record(self, call_id, run_id, status=CallStatus.FINISHED, **fields):
+        if status in (CallStatus.RUNNING, CallStatus.WAITING):
+            call = stores.call(call_id, run_id=run_id, status=status, finished_at=None, **fields)
+            self.control.store.traffic.begun([call])
+        else:
+            outcome = stores.finished(call_id, run_id=run_id, status=status)
+            self.control.store.traffic.commit([outcome])
+
+    def dues(self):
+        return [message.due for message in self.take()]
+
+    def notes(self):
+        return [event.note for event in self.control.store.events.list(kind="schedule")]
+
+    def backfill(self, start, end=""):
+        return backfills.request(self.control.acting("cli"), SOCKET, start, end)
+
+
+@pytest.fixture(params=["one leader", "a new leader each time"])
+def floor(request, control, clock, declare, term):
+    return Floor(control, clock, declare, term, fails_over=request.param != "one leader")
+
+
+@pytest.fixture
+def plain(control, clock, declare, term):
+    return Floor(control, clock, declare, term, fails_over=False)
+
+
+def test_runs_overlap_by_default(floor):
+    floor.schedule(every=10)
+    assert [floor.after(10) for _ in range(3)] == [1, 1, 1]
+
+
+@pytest.mark.parametrize("status", [None, CallStatus.RUNNING, CallStatus.RETRYING])
+def test_skip_omits_due_times_while_a_run_is_queued_runs_or_is_retried(floor, status):
+    floor.schedule(every=10, overlap=Overlap.SKIP, catchup=Catchup.ALL)
+    assert floor.after(10) == 1
+    (first,) = floor.take(status) if status else floor.control.broker.peek(QUEUE)
+    assert [floor.after(10), floor.after(10)] == [0, 0]
+    assert f"2026-03-10T12:00:20Z (overlap: skip; run {first.id} has not ended)" in str(
+        floor.notes()
+    )
+    floor.control.broker.purge(QUEUE)
+    floor.control.store.traffic.commit([stores.finished(first.id, run_id=first.id, attempt=2)])
+    assert [floor.after(5), floor.after(5)] == [0, 1]
+    assert floor.dues() == ["2026-03-10T12:00:40+00:00"]
+
+
+def test_queue_one_runs_the_latest_due_time_after_the_run(floor):
+    floor.schedule(every=10, overlap=Overlap.QUEUE_ONE)
+    floor.after(10)
+    (first,) = floor.take(CallStatus.RUNNING)
+    assert [floor.after(10) for _ in range(3)] == [0, 0, 0]
+    assert floor.rest() < 1
+    floor.record(first.id, first.id)
+    assert floor.after(1) == 1
+    assert floor.dues() == ["2026-03-10T12:00:40+00:00"]
+    assert floor.after(1) == 0
+    assert floor.rest() == LONGEST
+    assert len(floor.notes()) == 2
+
+
+def test_a_run_lasts_while_later_calls_run_but_not_while_a_value_waits_in_a_join(floor):
+    floor.schedule(every=10, overlap=Overlap.SKIP)
+    floor.after(10)
+    (first,) = floor.take()
+    floor.record("next", first.id, CallStatus.RUNNING)
+    floor.record("joining", first.id, CallStatus.WAITING, started_at=None)
+    assert floor.after(10) == 0
+    floor.record("next", first.id)
+    assert floor.after(10) == 1
+
+
+def test_a_purged_run_does_not_block_the_schedule(floor):
+    floor.schedule(every=10, overlap=Overlap.SKIP)
+    assert [floor.after(10), floor.after(10)] == [1, 0]
+    floor.control.broker.purge(QUEUE)
+    assert floor.after(10) == 1
+
+
+def test_a_pause_drops_the_waiting_run(floor):
+    floor.schedule(every=10, overlap=Overlap.QUEUE_ONE)
+    assert [floor.after(10), floor.after(10)] == [1, 0]
+    floor.schedule(every=10, overlap=Overlap.QUEUE_ONE, paused=True)
+    floor.take()
+    floor.schedule(every=10, overlap=Overlap.QUEUE_ONE)
+    assert floor.after(9) == 0
+    assert floor.notes() == ["not run: the time 2026-03-10T12:00:20Z (the schedule was paused)"]
+
+
+def test_another_overlap_does_not_shift_the_times(floor):
+    floor.schedule(every=10)
+    floor.after(7)
+    floor.schedule(every=10, overlap=Overlap.SKIP)
+    assert floor.after(3) == 1
+
+
+@pytest.mark.parametrize("overlap", EXCLUSIVE)
+def test_runs_that_catchup_owes_follow_each_other(floor, overlap):
+    floor.schedule(every=3600, overlap=overlap, catchup=Catchup.ALL)
+    floor.after(3 * 3600)
+    for hour in (13, 14, 15):
+        assert floor.after(1) == 0
+        assert floor.dues() == [f"2026-03-10T{hour}:00:00+00:00"]
+        floor.after(1)
+    assert floor.dues() == []
+
+
+def test_a_backfill_runs_each_due_time_once(floor):
+    floor.schedule(cron="@daily", timezone="Asia/Tokyo")
+    floor.after(3 * 3600)
+    assert floor.dues() == ["2026-03-11T00:00:00+09:00"]
+    assert len(floor.backfill("2026-03-08", "2026-03-09").due) == 2
+    assert floor.backfill("2026-03-08", "2026-03-09").due == []
+    assert floor.after(1) == 2
+    assert floor.dues() == ["2026-03-08T00:00:00+09:00", "2026-03-09T00:00:00+09:00"]
+    floor.control.store.scheduling.expire(floor.clock.now() + timedelta(days=365))
+    done = floor.backfill("2026-03-08", "2027-01-01")
+    assert done.sentence == (
+        "parse.tick: 1 run queued for 2026-03-10T00:00:00+09:00; 3 due times already run or queued"
+    )
+    assert floor.after(1) == 1
+    assert [entry.action for entry in change_log.history(floor.control)] == ["backfill"] * 2
+
+
+@pytest.mark.parametrize("overlap", EXCLUSIVE)
+def test_a_backfill_respects_overlap_and_a_pause_stops_it(floor, overlap):
+    floor.schedule(cron="@daily", overlap=overlap)
+    floor.backfill("2026-03-01", "2026-03-04")
+    assert [floor.after(1), floor.after(9)] == [1, 0]
+    assert floor.dues() == ["2026-03-01T00:00:00+00:00"]
+    assert floor.after(1) == 1
+    (cancelled,) = floor.take(CallStatus.CANCELLED)
+    floor.schedule(cron="@daily", overlap=overlap, paused=True)
+    assert floor.after(1) == 0
+    assert [due.day for due in floor.backfill("2026-03-01", "2026-03-04").due] == [2, 3, 4]
+    assert floor.after(1) == 1
+    (again,) = floor.take()
+    assert (again.due, again.id == cancelled.id) == (cancelled.due, False)
+
+
+def test_a_long_backfill_is_sent_in_parts(plain):
+    plain.schedule(cron="* * * * *")
+    plain.backfill("2026-03-09", "2026-03-09")
+    assert [plain.after(0) for _ in range(3)] == [1000, 440, 0]
+
+
+@pytest.mark.parametrize(
+    ("cron", "day", "times"),
+    [
+        ("30 2 * * *", "2025-03-30", ["03:00+0200"]),
+        ("0 2,3 * * *", "2025-03-30", ["03:00+0200"]),
+        ("30 2 * * *", "2025-10-26", ["02:30+0200"]),
+        ("30 0,23 * * *", "2025-03-30", ["00:30+0100", "23:30+0200"]),
+        ("30 0,23 * * *", "2025-10-26", ["00:30+0200", "23:30+0100"]),
+    ],
+)
+def test_a_backfill_of_a_day_with_a_clock_change(plain, cron, day, times):
+    plain.schedule(cron=cron, timezone="Europe/Berlin")
+    found = [f"{due:%Y-%m-%d %H:%M%z}" for due in plain.backfill(day, day).due]
+    assert found == [f"{day} {time}" for time in times]
+
+
+def test_a_backfill_of_an_interval_is_not_repeated_after_a_pause_shifted_its_times(plain):
+    plain.schedule(every=3600)
+    assert [due.hour for due in plain.backfill("2026-03-09T01:00", "2026-03-09T03:30").due] == [
+        1,
+        2,
+        3,
+    ]
+    plain.after(600)
+    plain.schedule(every=3600, paused=True)
+    assert plain.backfill("2026-03-09T01:00", "2026-03-09T03:30").due == []
+
+
+def test_a_backfill_leaves_to_the_scheduler_what_catchup_owes(floor):
+    floor.schedule(cron="@hourly", catchup=Catchup.ALL)
+    floor.clock.pass_(3 * 3600)
+    assert floor.backfill("2026-03-10T14:00").due == []
+    assert floor.after(0) == 3
+
+
+@pytest.mark.parametrize(
+    ("start", "end", "message"),
+    [
+        ("2026-01-01", "", "more than 10,000 due times"),
+        ("2026-03-09", "2026-03-08", "is after the end"),
+        ("2027-01-01", "2027-01-02", "is in the future"),
+        ("", "", "invalid start"),
+        ("0001-01-01", "", "invalid start"),
+        ("2026-03-09", "9999-12-31", "invalid time"),
+        ("soon", "", "invalid time"),
+    ],
+)
+def test_a_bad_range_changes_nothing(plain, start, end, message):
+    plain.schedule(every=60)
+    with pytest.raises(InvalidInput, match=message):
+        plain.backfill(start, end)
+    assert plain.control.store.scheduling.waiting_fires() == []
+
+
+def test_a_backfill_respects_rights_and_locks(plain):
+    plain.schedule(cron="@daily")
+    control, now = plain.control, plain.clock.now()
+    viewer = Token(name="v", role=Role.VIEWER, networks=(), created_by="", created_at=now, expires_at=None)  # fmt: skip
+    for token in (viewer, replace(viewer, role=Role.OPERATOR, networks=("shop",))):
+        lock = Lock(network="shop", kind="processor", name="parse", reason="", locked_by="ann", locked_at=now)  # fmt: skip
+        control.store.journal.lock(lock)
+        with pytest.raises(Denied if token is viewer else Refused):
+            backfills.request(control.limited(token).acting("api"), SOCKET, "3d")
+    assert control.store.scheduling.waiting_fires() == []
+
+
+def test_fire_has_the_present_as_its_due_time(plain):
+    plain.schedule(cron="@daily", timezone="Europe/Berlin")
+    schedules.fire(plain.control, SOCKET)
+    (message,) = plain.take()
+    assert datetime.fromisoformat(message.due) == datetime(2026, 3, 10, 12, tzinfo=UTC)
+    assert not message.scheduled
