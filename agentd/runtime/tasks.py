@@ -73,7 +73,15 @@ def _describe(position: int, parameter: inspect.Parameter) -> dict[str, Any]:
 
 
 class Context(types.SimpleNamespace):
-    """The parameter `context`: call_id, run_id, socket, attempt, network, parent."""
+    """The parameter `context`: call_id, run_id, socket, attempt, network, parent, due."""
+
+    @property
+    def due_at(self) -> Any:
+        """The due time of a scheduled run as a datetime; None in other runs."""
+        from datetime import datetime
+
+        due = vars(self).get("due")
+        return datetime.fromisoformat(due) if due else None
 
     def __setattr__(self, name: str, value: object) -> NoReturn:
         raise AttributeError("the context cannot be changed")

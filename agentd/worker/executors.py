@@ -107,7 +107,7 @@ class Executor:
 
     def send_call(self, item: ActiveCall) -> None:
         """Queue the frames of a call; what it shares with the previous call is not sent again."""
-        if item.parts or not self.reads_short_calls:
+        if item.parts or item.message.due or not self.reads_short_calls:
             self.send(Kind.CALL, call_head(item), item.body)
             return
         if item.route is not self._route or (item.content_type, item.named) != self._input:
@@ -212,6 +212,7 @@ def call_head(item: ActiveCall) -> dict[str, Any]:
             "attempt": message.attempt,
             "network": route.network,
             "parent": message.parent,
+            "due": message.due,
         },
         **route.extras,
     }

@@ -218,6 +218,7 @@ def _child(
         hops=message.hops + 1,
         gathers=() if is_link else gathers,
         traceparent=message.traceparent,
+        due=message.due,
     )
 
 
@@ -300,7 +301,9 @@ def _dead(queue: str, origin: str, message: Message, failure: Failure) -> Outgoi
     reason = _summary(failure)[:500]
     return Outgoing(
         queue=queue,
-        message=msgspec.structs.replace(message, reason=reason, origin=origin, again=False),
+        message=msgspec.structs.replace(
+            message, reason=reason, origin=origin, again=False, scheduled=False
+        ),
     )
 
 

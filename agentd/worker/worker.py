@@ -33,6 +33,7 @@ from agentd.worker.joins import is_gathered
 from agentd.worker.loaded_files import LoadedCode
 from agentd.worker.long_calls import LongCalls
 from agentd.worker.outcomes import cancelled
+from agentd.worker.paused_schedules import end_if_paused
 from agentd.worker.rate import TokenBucket
 from agentd.worker.routing import CallEnd
 from agentd.worker.shutdown import Shutdown
@@ -194,6 +195,10 @@ class Worker:
         """Return the outcome of a call that needs no executor, else None."""
         if self._ended_runs.covers(item.message):
             return cancelled(item, self._clock)
+        if item.message.scheduled and (
+            outcome := end_if_paused(item, self._assignment, self._clock.now())
+        ):
+            return outcome
         if item.content_type == BOUND and self._executors.pool.serving():
             bind(item, arguments_of(self._tasks, item.route.socket.spec.task))
         if item.checked or item.route.socket.name not in self._builtin.concerns:

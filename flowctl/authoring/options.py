@@ -80,6 +80,7 @@ class SocketOptions(TypedDict, total=False):
     payload: Json
     timezone: str
     catchup: Literal["skip", "once", "all"]
+    overlap: Literal["allow", "skip", "queue-one"]
     paused: bool
     wait: Literal["all"]
     routes: Mapping[str, str]

@@ -142,7 +142,9 @@ def socket(
         raise InvalidInput("give a schedule or --no-schedule, not both")
     with session.control() as control:
         found = sockets.find(control, name)
-        schedule = schedule_of(cron, interval) or (None if unscheduled else found.spec.schedule)
+        schedule = None if unscheduled else found.spec.schedule
+        if times := schedule_of(cron, interval):
+            schedule = replace(schedule or times, cron=times.cron, every=times.every, at="")
         wanted = replace(
             with_given(found.spec, given),
             schedule=schedule,

@@ -76,6 +76,10 @@ class Message(Struct, frozen=True, kw_only=True):
     """The sender gave an idempotency key: the function runs once for all messages with it."""
     traceparent: str = ""
     sent_at: datetime | None = None
+    due: str = ""
+    """The due time of a scheduled run, as ISO text in the time zone of its schedule."""
+    scheduled: bool = False
+    """The scheduler sent it, so a pause of the schedule cancels it."""
     reason: str = ""
     """In a dead-letter queue: the reason."""
     origin: str = ""

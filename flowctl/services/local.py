@@ -26,6 +26,7 @@ from flowctl.model.flow import NetworkSpec
 from flowctl.model.ids import CallId, RunId, new_id
 from flowctl.model.local_run import Ending, LocalRunOrder, read, write
 from flowctl.model.messages import Message, Outgoing
+from flowctl.planning.schedule import due_text
 from flowctl.services import recipes, replays, run_recipe, sockets
 from flowctl.services.calls import Payload
 from flowctl.services.control import Control
@@ -102,6 +103,7 @@ def _begin(
     for feed in feeds:
         socket = sockets.find(control, f"{spec.name}/{feed.socket}")
         around = replays.scatters(control, socket) if is_trial else ()
+        schedule = socket.spec.schedule
         for payload in feed.payloads:
             message = Message(
                 id=CallId(new_id()),
@@ -110,6 +112,7 @@ def _begin(
                 content_type=payload.content_type,
                 argument=payload.argument,
                 sent_at=control.clock.now(),
+                due=due_text(schedule, control.clock.now()) if schedule else "",
             )
             message = replays.in_single_scatters(message, around)
             found.append(Outgoing(queue=socket.queue, message=message))

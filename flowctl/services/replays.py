@@ -23,7 +23,7 @@ from flowctl.model.inputs import ARGUMENTS, Input
 from flowctl.model.messages import Gather, Message, Outgoing
 from flowctl.model.naming import dead_queue
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.services import call_pages, queues, renames, waiting
+from flowctl.services import call_pages, queues, renames, schedules, waiting
 from flowctl.services.calls import Payload
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
@@ -367,6 +367,7 @@ def _new_message(
         content_type=content_type,
         replays=old.id,
         sent_at=control.clock.now(),
+        due=schedules.due_of(control, old),
     )
 
 

@@ -14,16 +14,20 @@ from flowctl.model.calls import Call
 from flowctl.model.canvas import COMPLETE
 from flowctl.model.flow import Plug, Track
 from flowctl.model.naming import socket_queue, target_place
-from flowctl.model.states import TERMINAL
+from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services import calls, queued, renames
 from flowctl.services.control import Control
 from flowctl.services.waiting import ConditionState
 
 
 class RunProgress:
-    """Follows one run, given as for `calls.run`."""
+    """Follows one run, given as for `calls.run`.
 
-    def __init__(self, control: Control, name: str) -> None:
+    Without `waits_for_joins`, a value that waits in a join counts as ended.
+    """
+
+    def __init__(self, control: Control, name: str, *, waits_for_joins: bool = True) -> None:
+        self._waits_for_joins = waits_for_joins
         self._control, self._name = control, name
         self._recorded = 0
         self._active_at = 0.0
@@ -37,7 +41,7 @@ class RunProgress:
         """
         control, now = self._control, self._control.clock.monotonic()
         found = calls.run(control, self._name)
-        if unfinished := sum(call.status not in TERMINAL for call in found):
+        if unfinished := sum(map(self._is_unfinished, found)):
             self._active_at = now
             return ConditionState(False, f"{unfinished} of {len(found)} calls not finished")
         missing = _missing_calls(found)
@@ -48,6 +52,11 @@ class RunProgress:
             if now - self._active_at < queued.RECORDED_WITHIN:
                 return ConditionState(False, f"{plural(missing, 'call')} not started")
         return ConditionState(True, f"run {self._name} is done")
+
+    def _is_unfinished(self, call: Call) -> bool:
+        if call.status is CallStatus.WAITING and call.started_at is None:
+            return self._waits_for_joins
+        return call.status not in TERMINAL
 
 
 def _missing_calls(found: Sequence[Call]) -> int:

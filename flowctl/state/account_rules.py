@@ -348,11 +348,13 @@ RULES: dict[str, Rule] = {
     "fire": Rule(
         _begins("socket"),
         {
+            "operate": "INSERT, UPDATE (call_id, waiting_since, backfill)",
             "develop": "UPDATE (socket), DELETE",
             "administer": "DELETE",
             "agent": "DELETE",
             "scheduler": _ALL,
         },
+        limits={"INSERT": "backfill OR flowctl_may('scheduler')"},
     ),
     "sample": Rule(
         _limited(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from peewee import BigIntegerField, CompositeKey, DoubleField, TextField
+from peewee import BigIntegerField, BooleanField, CompositeKey, DoubleField, TextField
 
 from flowctl.model.journal import Difference, Shift
 from flowctl.model.messages import Failure, Message, Outgoing
@@ -185,6 +185,9 @@ class FireRow(Table):
     socket = TextField()
     due_at = TimeColumn()
     call_id = TextField()
+    sent_at = TimeColumn(null=True)
+    waiting_since = TimeColumn(null=True)
+    backfill = BooleanField()
 
     class Meta:
         primary_key = CompositeKey("socket", "due_at")

@@ -96,6 +96,17 @@ def test_a_due_time_is_fired_once(store: Store) -> None:
     assert [each.message.id for each in store.traffic.unsent(LATER, 9)] == ["f1", "f2", "f3"]
 
 
+def test_a_waiting_due_time_is_sent_once_and_does_not_expire(store: Store) -> None:
+    scheduling, first = store.scheduling, fire(1)
+    scheduling.backfill(first.socket, [first.due_at, fire(2).due_at])
+    assert scheduling.expire(LATER) == 0
+    assert [found.backfill for found in scheduling.waiting_fires()] == [True, True]
+    assert scheduling.last_sent(first.socket) is None
+    assert [scheduling.fire([(first, outgoing("f1"))], term=None) for _ in range(2)] == [1, 0]
+    assert [found.due_at for found in scheduling.waiting_fires()] == [fire(2).due_at]
+    assert scheduling.last_sent(first.socket) == scheduling.fire_of(first.call_id) == first
+
+
 def test_a_deposed_leader_fires_nothing(store: Store) -> None:
     store.scheduling.acquire("a", 0)
     store.scheduling.acquire("b", 60)
@@ -129,7 +140,8 @@ def test_many_samples_expire_a_part_at_a_time(
     assert len(store.scheduling.samples("k", "o", "m", NOON)) == 4
 
 
-def test_each_socket_keeps_its_last_due_time(store: Store) -> None:
+def test_each_socket_keeps_its_last_due_time(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("flowctl.state.scheduling.KEPT_RUNS", 1)
     fires = [(fire(n), outgoing(f"f{n}")) for n in range(3)]
     store.scheduling.fire([*fires, (fire(0, "shop.other.x"), outgoing("x"))], term=None)
     assert store.scheduling.expire(LATER) == 2
