@@ -19,6 +19,8 @@ services:
     environment:
       POSTGRES_USER: flowctl
       POSTGRES_PASSWORD: flowctl
+      # Images of Postgres 18 and newer have another default.
+      PGDATA: /var/lib/postgresql/data
     ports: ["127.0.0.1:${POSTGRES_PORT:-5432}:5432"]
     volumes: ["postgres:/var/lib/postgresql/data"]
 

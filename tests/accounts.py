@@ -33,7 +33,7 @@ class Team:
 
     def url(self, name: str) -> str:
         """The URL of the database for a login role."""
-        return self._url.replace("flow@", f"{name}@", 1)
+        return f"postgresql://{name}@{self._url.partition('@')[2]}"
 
     def add(self, name: str, role: Role = Role.VIEWER, **fields: Any) -> Account:
         """Add an account, replacing an earlier one of this name."""

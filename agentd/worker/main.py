@@ -48,7 +48,9 @@ def run(begin: Begin) -> int:
         ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
         with ExitStack() as stack:
             identity, control = begin(settings, stack)
-            control = control or stack.enter_context(open_control(settings, name=identity.worker))
+            control = control or stack.enter_context(
+                open_control(settings, name=identity.worker, is_worker=True)
+            )
             core = Worker(control, identity)
             for number in (signal.SIGTERM, signal.SIGINT):
                 signal.signal(number, lambda _number, _frame: core.stop())

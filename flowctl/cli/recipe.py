@@ -20,7 +20,7 @@ from flowctl.clock import within
 from flowctl.errors import InvalidInput
 from flowctl.formatting import first_of, plural
 from flowctl.recipe.change_text import summary
-from flowctl.services import health, outdated_copies, recipes, versions
+from flowctl.services import connections, health, outdated_copies, recipes, versions
 from flowctl.services.control import Control
 from flowctl.services.object_names import the_network
 from flowctl.services.recipes import Plan
@@ -185,7 +185,10 @@ def _plan_all(session: Session, control: Control, found: Sequence[recipes.Recipe
         from flowctl.services import embedded_recipes
 
         embedded_recipes.check(control, found)
-    return [_with_code(session, control, recipes.plan(control, recipe)) for recipe in found]
+    plans = [_with_code(session, control, recipes.plan(control, recipe)) for recipe in found]
+    for warning in connections.warnings(control, [recipe.spec for recipe in found]):
+        say(session.flags, f"warning: {warning}")
+    return plans
 
 
 def _with_code(session: Session, control: Control, planned: Plan) -> Plan:

@@ -170,17 +170,23 @@ def current_user() -> str:
 
 @contextmanager
 def open_control(
-    settings: Settings, *, name: str = "", clock: Clock | None = None, patience: float = 15.0
+    settings: Settings,
+    *,
+    name: str = "",
+    clock: Clock | None = None,
+    patience: float = 15.0,
+    is_worker: bool = False,
 ) -> Iterator[Control]:
     """Open the store and (lazily) the broker for a `with` block; `name` identifies the connection at the broker.
 
-    A broker that cannot be reached is an error after `patience` seconds.
+    A broker that cannot be reached is an error after `patience` seconds. With `is_worker`, the last connections
+    of the database server are left to daemons and commands.
     """
     from flowctl.state.store import open_store
 
     clock = clock or ClusterClock()
     newer = partial(passwords.listed, settings.paths.passwords, settings.state)
-    store = open_store(settings.state, clock=clock, passwords=newer)
+    store = open_store(settings.state, clock=clock, passwords=newer, is_worker=is_worker)
     door = LazyBroker(lambda: _open_broker(settings, name, patience, store, clock))
     try:
         yield Control(settings, store, door, clock)

@@ -110,6 +110,16 @@ def collect(
     return found
 
 
+def release_space(control: Control) -> int:
+    """Return the space of deleted records to the disk, and the number of bytes.
+
+    Raises:
+        Refused: that is not possible now.
+    """
+    control.may_write()
+    return control.store.disk_space.release()
+
+
 def _before(now: datetime, age: Age) -> datetime:
     return now - timedelta(seconds=age.seconds)
 

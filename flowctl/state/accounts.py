@@ -122,12 +122,6 @@ class Accounts(Repository):
         cursor.execute("ALTER ROLE SESSION_USER PASSWORD %s", (verifier,))
 
     @reading
-    def is_pooled(self) -> bool:
-        """Return whether a pooler checked the login: it announces another process than the server's."""
-        cursor = self.database.execute("SELECT pg_backend_pid()")
-        return bool(cursor.fetchone()[0] != cursor.connection.get_backend_pid())
-
-    @reading
     def hosts(self) -> list[tuple[str, str]]:
         """Return the name of each account of agents with each host that has reported with it."""
         query = (

@@ -87,6 +87,8 @@ def release(database: Database, at: datetime) -> int:
     # Those of hosts bind agents to their accounts.
     database.execute("DELETE FROM lease WHERE name <> 'leader' AND substr(name, 1, 5) <> 'host/'")
     update(database, LeaseRow, [_LEADER], expires_at=0)
+    # They count as running again with their next heartbeat.
+    database.execute("UPDATE agent SET status = 'suspect' WHERE status = 'running'")
     # A claim contains the message of its call, which was perhaps still queued when the queues were read.
     database.execute("DELETE FROM outbox WHERE message_id IN (SELECT call_id FROM claim)")
     # The scheduler returns claims without a worker to their queues.

@@ -20,7 +20,9 @@ if TYPE_CHECKING:
     from flowctl.state.alerts import Alerts
     from flowctl.state.call_totals import CallTotals
     from flowctl.state.change_notifications import ChangeListener
+    from flowctl.state.connections import Connections
     from flowctl.state.database import Database
+    from flowctl.state.disk_space import DiskSpace
     from flowctl.state.dumps import Dumps
     from flowctl.state.events import Events
     from flowctl.state.fleet import Fleets
@@ -69,8 +71,12 @@ def _repository(module: str, name: str) -> Any:
     return _once(make)
 
 
-def open_store(url: str, *, clock: Clock | None = None, passwords: Candidates = tuple) -> Store:
+def open_store(
+    url: str, *, clock: Clock | None = None, passwords: Candidates = tuple, is_worker: bool = False
+) -> Store:
     """Return the store at a URL; it connects at its first use, and never migrates automatically.
+
+    With `is_worker`, it leaves the last connections of the server to daemons and commands.
 
     Raises:
         Misconfigured: the URL is not supported.
@@ -80,7 +86,7 @@ def open_store(url: str, *, clock: Clock | None = None, passwords: Candidates = 
             f'"{url.partition(":")[0]}" is not a supported kind of database',
             remedy="begin the URL with sqlite:// or postgresql://",
         )
-    return Store(url, clock or SystemClock(), passwords)
+    return Store(url, clock or SystemClock(), passwords, is_worker=is_worker)
 
 
 class Store:
@@ -90,11 +96,14 @@ class Store:
     is not migrated.
     """
 
-    def __init__(self, url: str, clock: Clock, passwords: Candidates = tuple) -> None:
+    def __init__(
+        self, url: str, clock: Clock, passwords: Candidates = tuple, *, is_worker: bool = False
+    ) -> None:
         self.opening = Lock()
         self._url = url
         self._clock = clock
         self._passwords = passwords
+        self._is_worker = is_worker
         self._limited: dict[tuple[str, ...], Store] = {}
 
     flows: Flows = _repository("flows", "Flows")
@@ -135,6 +144,10 @@ class Store:
     """Tokens of the HTTP API."""
     accounts: Accounts = _repository("accounts", "Accounts")
     """Accounts that the server authenticates."""
+    connections: Connections = _repository("connections", "Connections")
+    """The connections that the server allows."""
+    disk_space: DiskSpace = _repository("disk_space", "DiskSpace")
+    """The unused space in a database file."""
     _schema: Schema = _repository("schema", "Schema")
 
     def limited(self, networks: Sequence[str]) -> Store:
@@ -248,7 +261,7 @@ class Store:
         else:
             from flowctl.state.postgres import PostgresDriver
 
-            driver = PostgresDriver(self._url, self._passwords)
+            driver = PostgresDriver(self._url, self._passwords, is_worker=self._is_worker)
         from flowctl.state.database import Database
         from flowctl.state.schema import wanted
 

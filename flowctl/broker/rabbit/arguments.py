@@ -130,6 +130,16 @@ UNTRUSTED = (
     "and use a host name that is in its certificate"
 )
 """The remedy if the certificate of a server cannot be verified."""
+_LIMITED = "raise the limit (rabbitmqctl set_vhost_limits, set_user_limits), or stop or delete some processors"
+
+
+def is_limit(text: str) -> bool:
+    """Return whether a message of the broker names a limit of connections, channels or queues.
+
+    >>> is_limit("queue limit in vhost 'a' (1) is reached"), is_limit("inequivalent arg 'x-delivery-limit'")
+    (True, False)
+    """
+    return re.search(r" limit .*is reached|has reached the maximum", text) is not None
 
 
 class ConnectionLoss(msgspec.Struct, frozen=True):
@@ -143,6 +153,8 @@ class ConnectionLoss(msgspec.Struct, frozen=True):
     def error(self, place: str) -> BrokerUnavailable:
         """Return the error for callers; `place` is the redacted URL."""
         text = f"{place}: {self.reason}"
+        if is_limit(self.reason):
+            return BrokerUnavailable(text, remedy=_LIMITED)
         if not self.denied:
             is_untrusted = "certificate verify failed" in self.reason
             other = "check that RabbitMQ is running and the address is correct"
@@ -179,7 +191,10 @@ def refusal(queue: str, code: int, text: str) -> FlowError:
     """Return the error for an operation on a queue that failed for an unknown reason."""
     if code == REFUSED:
         return denied(text)
-    return BrokerUnavailable(f'queue "{queue}": the broker returned error {code}: {text}')
+    return BrokerUnavailable(
+        f'queue "{queue}": the broker returned error {code}: {text}',
+        remedy=_LIMITED if is_limit(text) else "",
+    )
 
 
 def denied(text: str) -> BrokerDenied:
