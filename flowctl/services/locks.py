@@ -56,7 +56,7 @@ def unlock(control: Control, kind: str, address: str, *, force: bool = False) ->
         Refused: another person locked it.
     """
     network, name = _find(control, kind, address)
-    control.may_write(Right.ADMINISTER if force else Right.OPERATE, network)
+    control.may_write(Right.ADMINISTER if force and control.token else Right.OPERATE, network)
     return change_log.on_network(
         control,
         network,

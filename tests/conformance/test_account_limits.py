@@ -76,6 +76,7 @@ RECORDS = {
     "DELETE FROM event WHERE object = 'seen'": "admin scheduler",
     """WITH gone AS (DELETE FROM call WHERE id = 'seen')
         DELETE FROM event WHERE object = 'seen'""": f"{OPERATORS} scheduler",
+    "DELETE FROM call WHERE id = 'failed'": "admin api scheduler",  # its processor is locked
     "DELETE FROM event WHERE kind = 'processor'": "admin scheduler",
 }
 _EVENT = (
@@ -150,7 +151,10 @@ def team(shared_postgres: PostgresServer) -> Iterator[Team]:
     )
     owner.journal.lock(lock)
     owner.traffic.commit(
-        [stores.finished("seen"), stores.finished("failed", status=CallStatus.FAILED, result=None)]
+        [
+            stores.finished("seen", socket="store.save"),
+            stores.finished("failed", status=CallStatus.FAILED, result=None),
+        ]
     )
     owner.events.add(
         [

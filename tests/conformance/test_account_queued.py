@@ -10,7 +10,7 @@ from typing import cast
 
 import pytest
 
-from flowctl.broker.base import Broker, QueuePosition, QueueSpec
+from flowctl.broker.base import Broker, Depth, QueueSpec
 from flowctl.errors import NotFound
 from flowctl.model.access import Role
 from flowctl.model.ids import new_id
@@ -36,17 +36,15 @@ def team(shared_postgres: PostgresServer) -> Iterator[Team]:
 
 
 class Recording(RequestedQueues):
-    """A worker records the calls `ids` after the first search."""
+    """A worker records the calls `ids` while queues are counted, before their search."""
 
     owner: Team
     ids: tuple[str, ...]
 
-    def locate(self, message_id: str, queues: Iterable[str]) -> QueuePosition | None:
-        """Search, then record."""
-        try:
-            return super().locate(message_id, queues)
-        finally:
-            self.owner.owner.traffic.commit([stores.finished(id_) for id_ in self.ids])
+    def depth(self, queues: Iterable[str]) -> dict[str, Depth]:
+        """Record, then count."""
+        self.owner.owner.traffic.commit([stores.finished(id_) for id_ in self.ids])
+        return self._broker.depth(queues)
 
 
 @contextmanager

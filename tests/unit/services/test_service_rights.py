@@ -114,7 +114,8 @@ def test_queues_of_other_networks_are_not_found(control: Control) -> None:
     limited = control.limited(token(Role.ADMIN, "shop"))
     assert {row.network for row in queues.listed(limited)} == {"shop"}
     assert len(queues.peek(limited, queues.find(limited, "parse.rows"))) == 1
-    assert queues.peek(limited, "mail.parse.rows") == []
+    with pytest.raises(Denied):
+        queues.peek(limited, "mail.parse.rows")
     with pytest.raises(NotFound):
         queues.find(limited, "mail.parse.rows")
 
