@@ -1,19 +1,16 @@
-"""Decode text of files and pipes: UTF-8, or an encoding that can be detected from its bytes.
-
-Windows writes UTF-16 (`>` in PowerShell, "Unicode" in editors) and puts a byte-order mark before
-UTF-8. Legacy code pages cannot be distinguished, so they are refused with the position and the remedy.
-"""
+"""Text of files and pipes, decoded by `portable.charsets`, with the errors of flowctl."""
 
 from __future__ import annotations
 
-import io
 import re
 import unicodedata
 from collections.abc import Generator
+from contextlib import closing
 from pathlib import Path
 from typing import BinaryIO
 
 from flowctl.errors import NotText
+from flowctl.portable import charsets
 
 STDIN = "stdin"
 _PASTED = (
@@ -41,22 +38,10 @@ def decode(content: bytes, name: str) -> str:
     Raises:
         NotText: it is in a code page, or damaged.
     """
-    encoding = _encoding(content[:4])
     try:
-        return content.decode(encoding).removeprefix("\ufeff")
-    except UnicodeDecodeError as error:
-        before = content[: error.start].decode(encoding, errors="replace")
-        line = before.count("\n") + 1
-        column = len(before) - before.rfind("\n")
-        raise _refused(content[error.start], encoding, name, line, column) from error
-
-
-def encode(text: str, like: bytes) -> bytes:
-    """Return a text in the encoding of a file with the content `like`, with its byte-order mark."""
-    encoding = _encoding(like[:4])
-    if encoding in {"utf-16", "utf-32"} and like[:1] in {b"\xfe", b"\0"}:
-        return f"\ufeff{text}".encode(f"{encoding}-be")  # without `-be` it would be little-endian
-    return text.encode(encoding)
+        return charsets.decode(content, name)
+    except charsets.Undecodable as error:
+        raise _not_text(error) from error
 
 
 def read(path: Path) -> str:
@@ -75,47 +60,17 @@ def lines(stream: BinaryIO, name: str) -> Generator[str, None, None]:
     Raises:
         NotText: a line is in a code page, or damaged; those before it were returned.
     """
-    buffered = stream if isinstance(stream, io.BufferedReader) else io.BufferedReader(stream)  # type: ignore[type-var]
-    encoding = _encoding(buffered.peek(4)[:4])
-    errors = "surrogateescape" if encoding.startswith("utf-8") else "strict"
-    text = io.TextIOWrapper(buffered, encoding, errors=errors)
-    number = 0
     try:
-        for number, line in enumerate(text, 1):
-            yield _checked(line, name, number).removesuffix("\n")
-    except UnicodeDecodeError as error:
-        bad = error.object[error.start]
-        raise _refused(bad, encoding, name, number + 1, 1) from error
-    finally:
-        text.detach()  # else it closes the stream
+        with closing(charsets.lines(stream, name)) as found:
+            for line in found:
+                yield line.rstrip("\r\n")
+    except charsets.Undecodable as error:
+        raise _not_text(error) from error
 
 
-def _checked(line: str, name: str, number: int) -> str:
-    """Return a line if all of its bytes were decoded."""
-    try:
-        line.encode()
-    except UnicodeEncodeError as error:
-        bad = ord(line[error.start]) & 0xFF  # as "surrogateescape" hides it
-        raise _refused(bad, "utf-8", name, number, error.start + 1) from error
-    return line
-
-
-def _encoding(start: bytes) -> str:
-    """Detect the encoding from a byte-order mark, or from the positions of NULs in JSON and YAML."""
-    import json
-
-    return json.detect_encoding(start)
-
-
-def _refused(byte: int, encoding: str, name: str, line: int, column: int) -> NotText:
-    character = bytes([byte]).decode("cp1252", errors="ignore")
-    shown = f' ("{character}" in Windows-1252)' if character.isprintable() and character else ""
+def _not_text(error: charsets.Undecodable) -> NotText:
     return NotText(
-        f"the byte 0x{byte:02X}{shown} is not {encoding.removesuffix('-sig').upper()}",
-        name=name,
-        line=line,
-        column=column,
-        remedy=f"save it as UTF-8, or convert it: iconv -f WINDOWS-1252 -t UTF-8 {name}",
+        error.reason, name=error.name, line=error.line, column=error.column, remedy=error.remedy
     )
 
 

@@ -21,6 +21,7 @@ from agentd.containers.waiting import FIRST_PROCESS, PreparedContainer, WaitingC
 from agentd.worker.identity import Identity
 from agentd.worker.launch import PROGRAM
 from agentd.worker.os_user import share_tree
+from flowctl import portable
 from flowctl.errors import Refused
 from flowctl.model.flow import ProcessorSpec, SourceKind
 
@@ -58,6 +59,8 @@ def launcher(
     gpus = gpu_options(identity.engine, env.get("NVIDIA_VISIBLE_DEVICES", ""))
     mounts = {path: path for path in _code(spec, identity)}
     mounts[f"{MOUNT}/runtime"] = str(PROGRAM.parent)
+    # The same relative path leads from `runtime` to it as on the host: see `runtime/authoring.py`.
+    mounts[f"{MOUNT}/portable"] = str(Path(portable.__file__).resolve().parent)
     if python:
         mounts[interpreter.PLACE] = identity.python
     # The next executor gets other GPUs; a local run, which has no token, ends soon. A container does not

@@ -7,14 +7,11 @@ given in the recipe is its own result.
 
 from __future__ import annotations
 
-import csv
-import inspect
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 import msgspec
 
-from agentd.runtime import tables
 from agentd.worker.active_call import ActiveCall
 from agentd.worker.routing import CallEnd
 from flowctl import decoding
@@ -23,6 +20,7 @@ from flowctl.model.flow import Argument, Plug, ProcessorSpec, Socket
 from flowctl.model.messages import Failure
 from flowctl.model.naming import leaves_network, named_target
 from flowctl.model.nodes import CANVASES, SOURCELESS, UNMATCHED, Inline, InlineKind, ProcessorType
+from flowctl.portable import tables
 from flowctl.recipe.json_schema import Contract, Violation
 
 PASS = "pass"
@@ -83,14 +81,14 @@ class BuiltinProcessors:
     def _emitted(self, inline: Inline) -> CallEnd:
         try:
             return self._outcome(result=self._object(inline))
-        except (ValueError, csv.Error) as error:
+        except ValueError as error:
             return self._outcome(failure=Failure(type=type(error).__name__, message=str(error)))
 
     def _object(self, inline: Inline) -> bytes:
         if inline.kind is InlineKind.JSON:
             return inline.text.encode()
         if inline.text not in self._tables:
-            self._tables = {inline.text: msgspec.json.encode(tables.rows(inline.text))}
+            self._tables = {inline.text: msgspec.json.encode(list(tables.read(inline.text, "csv")))}
         return self._tables[inline.text]
 
 
@@ -175,7 +173,7 @@ def overrides(spec: ProcessorSpec, sockets: Sequence[Socket]) -> dict[str, str]:
         if inline is None:
             found[name] = _OBJECT.format(function=name, cls=cls, name=socket.spec.task)
         elif inline.kind is InlineKind.URL:
-            found[name] = _URL_OBJECT.format(function=name, url=inline.text, tables=_TABLES)
+            found[name] = _URL_OBJECT.format(function=name, url=inline.text)
     return found
 
 
@@ -192,19 +190,10 @@ def {function}(*_):
     value = getattr(owner, {name!r})
     return value() if callable(value) else value
 """
-_TABLES = inspect.getsource(tables)
-"""Sent as text, because this module has another package name in an executor."""
 _URL_OBJECT = """\
 def {function}(*_):
-    import json, urllib.request
-    with urllib.request.urlopen({url!r}, timeout=60) as answer:
-        body, kind = answer.read((64 << 20) + 1), answer.headers.get_content_type()
-        charset = answer.headers.get_content_charset()
-    if kind == "application/json" or kind.endswith("+json"):
-        return json.loads(body)
-    tables = {{}}
-    exec({tables!r}, tables)
-    if kind == "text/csv":
-        return tables["rows"](tables["decoded"](body, charset))
-    return tables["decoded"](body, charset) if kind.startswith("text/") else body
+    from flowctl.portable.http_client import download
+    url = {url!r}
+    return download(url)
 """
+"""The URL has a separate line, because tracebacks show lines, and it may contain a password."""

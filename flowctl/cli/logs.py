@@ -18,11 +18,11 @@ from flowctl.cli.parameters import Since, Until, moment
 from flowctl.cli.session import session_of
 from flowctl.errors import InvalidInput
 from flowctl.formatting import clock_time, harmless, plural
+from flowctl.portable import tables
 from flowctl.services import logs as service
 from flowctl.services import remote_logs
 from flowctl.services.control import Control
 from flowctl.services.object_names import refuse_unknown, scope
-from flowctl.views import spreadsheet
 from flowctl.views.context_lines import ContextFilter
 from flowctl.views.table import builtin
 
@@ -110,7 +110,7 @@ def _show(
         raise error
     found = list(near.take(read))
     if flags.output is OutputFormat.CSV:
-        emit_csv(spreadsheet.header(_KEYS) * flags.headers)
+        emit_csv(tables.header(_KEYS) * flags.headers)
     _tell(flags, found[-limit:] if limit else found, follow=follow)
     if not found and not follow:
         say(flags, "no matching lines")
@@ -135,7 +135,7 @@ def _tell(flags: Flags, found: Sequence[service.Line | None], *, follow: bool) -
     elif flags.output in (OutputFormat.JSON, OutputFormat.YAML, OutputFormat.JSONL):
         show_lines(lines, flags)
     elif flags.output is OutputFormat.CSV:
-        emit_csv(spreadsheet.rows(map(builtin, lines), _KEYS))
+        emit_csv(tables.rows(map(builtin, lines), _KEYS))
     else:
         width = min(32, max((len(line.source) for line in lines), default=0))
         emit("".join(_text(line, width) if line else "--\n" for line in found))

@@ -11,6 +11,7 @@ from flowctl.model.ids import CallId
 from flowctl.model.naming import nearest
 from flowctl.model.nodes import Inline, InlineKind, ProcessorType
 from flowctl.model.summaries import DataRow, GateRow
+from flowctl.portable import tables
 from flowctl.services import calls, change_log, json_text, network_edits, processors, queues
 from flowctl.services.control import Control
 
@@ -110,12 +111,17 @@ def add_object(
     """Add an object to a data processor, and return the name of its socket.
 
     Raises:
-        InvalidInput: the processor is not of type data, or the object is not JSON.
+        InvalidInput: the processor is not of type data, or the object is not valid JSON or CSV.
         RecipeError: its module has no such object.
     """
     found = _data(control, address)
     if inline and inline.kind is InlineKind.JSON:
         inline = Inline(kind=inline.kind, text=json_text.normalized(inline.text).decode())
+    if inline and inline.kind is InlineKind.CSV:
+        try:
+            next(tables.read(inline.text, "csv"), None)
+        except ValueError as error:
+            raise InvalidInput(str(error)) from error
     spec = SocketSpec(name=name, task="" if inline else task or name, inline=inline)
     change = network_edits.with_socket(found.name, spec)
     network_edits.carry_out(control, network_edits.edit(control, found.network, change))

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import json
 import re
-from typing import Any
 
 from flowctl import texts
 from flowctl.errors import InvalidInput, NotText
+from flowctl.portable import json_values
 
 _CAUSES = (
     (
@@ -34,8 +34,8 @@ def normalized(content: str | bytes) -> bytes:
     """
     text = content.removeprefix("\ufeff") if isinstance(content, str) else _decoded(content)
     try:
-        return _ENCODER.encode(_DECODER.decode(text)).encode()  # 1e999 is no JSON
-    except _RepeatedKeyError as error:
+        return json_values.dump(json_values.parse(text)).encode()  # 1e999 is no JSON
+    except json_values.RepeatedKey as error:
         raise _refused(_repeated_key(text), "remove or rename one of them") from error
     except json.JSONDecodeError as error:
         reason, remedy = _cause(error)
@@ -61,23 +61,6 @@ def _place(text: str, position: int) -> str:
     return f"line {line}, column {column}" if "\n" in text.strip() else f"column {column}"
 
 
-def _refuse_constant(name: str) -> None:
-    raise ValueError(f"{name} is not valid JSON")
-
-
-class _RepeatedKeyError(Exception):
-    """An object has a key twice."""
-
-
-def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    found = dict(pairs)
-    if len(found) != len(pairs):
-        raise _RepeatedKeyError
-    return found
-
-
-_DECODER = json.JSONDecoder(parse_constant=_refuse_constant, object_pairs_hook=_object)
-_ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False)
 _TOKEN = r'"(?:[^"\\]|\\.)*"|[][{},:]'
 
 

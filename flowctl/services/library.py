@@ -343,13 +343,13 @@ def _merged(mine: ProcessorSpec, old: ProcessorSpec, new: ProcessorSpec) -> Proc
     Raises:
         Refused: a field was changed in both.
     """
-    values: dict[str, Any] = {}
-    clashes = []
-    for field in (item.name for item in fields(mine) if item.name not in _OWN):
-        here, before, there = (getattr(spec, field) for spec in (mine, old, new))
-        if here not in (before, there) and before != there:
-            clashes.append(field)
-        values[field] = there if here == before else here
+    clashes: list[str] = []
+    values = {
+        name: _merged_value(
+            name, getattr(mine, name), getattr(old, name), getattr(new, name), clashes=clashes
+        )
+        for name in (field.name for field in fields(mine) if field.name not in _OWN)
+    }
     if scale := values["scale"]:  # the load sets the concurrency
         values["cpus"] = _within(mine.cpus, scale)
         clashes = [field for field in clashes if field != "cpus"]
@@ -359,3 +359,18 @@ def _merged(mine: ProcessorSpec, old: ProcessorSpec, new: ProcessorSpec) -> Proc
             remedy="--overwrite takes the version of the library and discards the changes here",
         )
     return replace(mine, **values)
+
+
+def _merged_value(name: str, here: Any, before: Any, there: Any, *, clashes: list[str]) -> Any:
+    """Return the value that was changed; if both were, add `name` to `clashes`. Mappings merge by key."""
+    if isinstance(here, dict):
+        merged = {
+            key: _merged_value(
+                f"{name}.{key}", here.get(key), before.get(key), there.get(key), clashes=clashes
+            )
+            for key in here | there
+        }
+        return {key: value for key, value in merged.items() if value is not None}
+    if here not in (before, there) and before != there:
+        clashes.append(name)
+    return there if here == before else here

@@ -14,6 +14,7 @@ from flowctl import texts
 from flowctl.errors import Conflict, InvalidInput, NotText, Refused
 from flowctl.model.flow import Network
 from flowctl.paths import expand
+from flowctl.portable import charsets
 from flowctl.recipe import draft as drafted
 from flowctl.recipe.draft import Draft
 from flowctl.recipe.rewrite import rewritten
@@ -102,7 +103,7 @@ def changed(draft: Draft, place: str) -> Change:
 
 def _replace(file: Path, text: str) -> None:
     """Replace the text of a file, completely or not at all; its encoding and permissions stay."""
-    content = texts.encode(text, file.read_bytes())
+    content = charsets.encode(text, file.read_bytes())
     descriptor, name = tempfile.mkstemp(dir=file.parent, prefix=f".{file.name}.")
     try:
         with os.fdopen(descriptor, "wb") as stream:

@@ -14,12 +14,12 @@ from textual.screen import Screen
 
 from flowctl.errors import InvalidInput
 from flowctl.model.synonyms import OLDER
+from flowctl.portable import tables
 from flowctl.tui.compositor_patch import cells, settle
 from flowctl.tui.grid import Grid
 from flowctl.tui.listview import ListView
 from flowctl.tui.saving import save
 from flowctl.tui.view import View
-from flowctl.views import spreadsheet
 from flowctl.views.table import VERSION
 
 
@@ -53,7 +53,7 @@ def _csv(grid: Grid) -> str:
     keys = [key for name in columns for key in (OLDER.get(name, name), name)]
     keys = list(dict.fromkeys(keys))
     documents = (row.document for row in grid.rows)
-    return spreadsheet.header(keys) + spreadsheet.rows(documents, keys)
+    return tables.header(keys) + tables.rows(documents, keys)
 
 
 def _json(grid: Grid) -> str:

@@ -85,11 +85,19 @@ def test_what_fits_passes_a_schema_as_it_is() -> None:
 
 
 def test_data_of_the_recipe_needs_no_executor() -> None:
-    inline = Inline(kind=InlineKind.CSV, text="a,b\n1\n1,2,3\n")
+    inline = Inline(kind=InlineKind.CSV, text="a,b\n1\n1,2\n")
     through = node(ProcessorType.DATA, inline=inline)
     answer = desk(through).answer(item(through), [])
     assert answer is not None
     assert json.loads(answer.result) == [{"a": "1", "b": None}, {"a": "1", "b": "2"}]
+
+
+def test_a_row_with_more_cells_than_the_header_fails_the_call() -> None:
+    through = node(ProcessorType.DATA, inline=Inline(kind=InlineKind.CSV, text="a,b\n1,2,3\n"))
+    answer = desk(through).answer(item(through), [])
+    assert answer is not None
+    assert answer.failure is not None
+    assert answer.failure.message.startswith("csv:2: the row has 3 cells")
 
 
 def test_data_of_a_module_is_emitted_by_a_function_that_reads_it_anew() -> None:

@@ -4,12 +4,14 @@ import csv
 import io
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
-from flowctl.views import spreadsheet
+from flowctl.portable import tables
 
 
 def cell(value: object) -> str:
-    text = spreadsheet.rows([{"other": 1, "value": value}], ["other", "value"])
+    text = tables.rows([{"other": 1, "value": value}], ["other", "value"])
     ((_, found),) = csv.reader(io.StringIO(text, newline=""))
     return found
 
@@ -42,5 +44,19 @@ def test_texts_come_back_whole() -> None:
 
 
 def test_lines_end_as_the_standard_says() -> None:
-    assert spreadsheet.header(["a", "b"]) == "\ufeffa,b\r\n"
-    assert spreadsheet.rows([{"a": "x,y"}, {"b": 2}], ["a", "b"]) == '"x,y",\r\n,2\r\n'
+    assert tables.header(["a", "b"]) == "\ufeffa,b\r\n"
+    assert tables.rows([{"a": "x,y"}, {"b": 2}], ["a", "b"]) == '"x,y",\r\n,2\r\n'
+
+
+def test_a_header_is_no_formula() -> None:
+    assert tables.header(["=1+1", "a"]) == "\ufeff'=1+1,a\r\n"
+
+
+TEXTS = st.text('ab1 ,;|\t"\r\n=', min_size=1).filter(str.strip)
+
+
+@given(st.lists(TEXTS, min_size=1, max_size=3, unique=True), st.sampled_from(",;\t"), st.data())
+def test_what_is_written_is_read_again(keys: list[str], mark: str, data: st.DataObject) -> None:
+    items = data.draw(st.lists(st.fixed_dictionaries(dict.fromkeys(keys, TEXTS)), min_size=1))
+    text = tables.continuation(items, tables.Layout(mark, []), protect=False)
+    assert list(tables.read(text, "a.csv")) == items

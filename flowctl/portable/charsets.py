@@ -1,0 +1,111 @@
+"""Decode text: by its byte-order mark, else in the declared encoding, else as UTF-8.
+
+Windows writes UTF-16 (`>` in PowerShell, "Unicode" in editors) and puts a byte-order mark before UTF-8.
+Code pages cannot be distinguished, so undeclared ones are refused with the position and the remedy.
+"""
+
+from __future__ import annotations
+
+import codecs
+import io
+from collections.abc import Generator
+from typing import BinaryIO
+
+MARK = "\ufeff"
+"""The byte-order mark."""
+_MARKED = ("utf-8", "utf-32-le", "utf-32-be", "utf-16-le", "utf-16-be")
+"""The mark of UTF-16-LE is the beginning of that of UTF-32-LE, so it comes later."""
+
+
+class Undecodable(ValueError):
+    """A byte is invalid in the encoding of its text; `line` and `column` begin at 1."""
+
+    def __init__(self, byte: int, encoding: str, name: str, line: int, column: int) -> None:
+        character = bytes([byte]).decode("cp1252", errors="ignore")
+        shown = f' ("{character}" in Windows-1252)' if character.isprintable() and character else ""
+        self.reason = f"the byte 0x{byte:02X}{shown} is not {encoding.upper()}"
+        self.remedy = f"save it as UTF-8, or convert it: iconv -f WINDOWS-1252 -t UTF-8 {name}"
+        self.name, self.line, self.column = name, line, column
+        super().__init__(f"{name}:{line}:{column}: {self.reason}; {self.remedy}")
+
+
+def encoding_of(start: bytes, declared: str = "") -> str:
+    """Return the encoding of a text from its first bytes, as a codec that writes no byte-order mark.
+
+    Raises:
+        ValueError: the declared encoding is needed, but unknown.
+    """
+    import json
+
+    for encoding in _MARKED:
+        if start.startswith(MARK.encode(encoding)):
+            return encoding
+    detected = json.detect_encoding(start[:4])  # by the positions of NULs
+    try:
+        "a".encode(declared or detected)  # `lookup` also finds codecs that are not for text
+    except LookupError:
+        raise ValueError(f'unknown encoding "{declared}"') from None
+    name = codecs.lookup(declared or detected).name
+    if name in ("utf-16", "utf-32"):
+        return detected if detected.startswith(name) else f"{name}-le"
+    return "utf-8" if name == "utf-8-sig" else name
+
+
+def decode(content: bytes, name: str, declared: str = "") -> str:
+    """Return a text without its byte-order mark; `name` is used in errors.
+
+    Raises:
+        Undecodable: it is in another encoding, or damaged.
+    """
+    encoding = encoding_of(content[:4], declared)
+    try:
+        return content.decode(encoding).lstrip(MARK)
+    except UnicodeDecodeError as error:
+        before = content[: error.start].decode(encoding, errors="replace").lstrip(MARK)
+        line, column = before.count("\n") + 1, len(before) - before.rfind("\n")
+        raise Undecodable(content[error.start], encoding, name, line, column) from None
+
+
+def encode(text: str, like: bytes, declared: str = "", *, appended: bool = False) -> bytes:
+    """Return a text in the encoding of a file that begins with `like`, with its byte-order mark.
+
+    Text that is `appended` gets no mark, unless the file is empty and the declared encoding has one.
+    """
+    encoding = encoding_of(like[:4], declared)
+    if not like:
+        return text.encode(declared or encoding)
+    has_mark = encoding in _MARKED and like.startswith(MARK.encode(encoding))
+    return (MARK * (has_mark and not appended) + text).encode(encoding)
+
+
+def lines(stream: BinaryIO, name: str, declared: str = "") -> Generator[str, None, None]:
+    """Yield the lines of a stream as they arrive, with their line ends. The stream remains open.
+
+    Raises:
+        Undecodable: a line is in another encoding, or damaged; those before it were returned.
+    """
+    buffered = stream if isinstance(stream, io.BufferedReader) else io.BufferedReader(stream)  # type: ignore[type-var]
+    encoding = encoding_of(buffered.peek(4)[:4], declared)
+    errors = "strict" if encoding.startswith(("utf-16", "utf-32")) else "surrogateescape"
+    text = io.TextIOWrapper(buffered, encoding, errors=errors, newline="")
+    number = 0
+    try:
+        for number, line in enumerate(text, 1):
+            yield _checked(line.lstrip(MARK) if number == 1 else line, encoding, name, number)
+    except UnicodeDecodeError as error:
+        raise Undecodable(error.object[error.start], encoding, name, number + 1, 1) from None
+    finally:
+        if not stream.closed:  # each wrapper would close it
+            text.detach()
+            if buffered is not stream:
+                buffered.detach()
+
+
+def _checked(line: str, encoding: str, name: str, number: int) -> str:
+    """Return a line if all of its bytes were decoded."""
+    try:
+        line.encode()
+    except UnicodeEncodeError as error:
+        byte = ord(line[error.start]) & 0xFF  # as "surrogateescape" hides it
+        raise Undecodable(byte, encoding, name, number, error.start + 1) from None
+    return line

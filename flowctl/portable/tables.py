@@ -1,0 +1,307 @@
+"""Read and write CSV: RFC 4180, and what spreadsheets and users make of it.
+
+Reading finds the separator (`,`, `;`, tab, `|`, or that of a first line `sep=;`) and skips a title above
+the header, rows without any value and empty columns at the end. What would lose a cell is refused.
+
+In writing, a text that a spreadsheet could take for a formula begins with an apostrophe: one whose first
+character is `=`, `+`, `-`, `@`, a tab or a line break. Numbers are written as they are, also negative ones.
+"""
+
+from __future__ import annotations
+
+import csv
+import itertools
+import json
+import re
+import sys
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from flowctl.portable.charsets import MARK
+
+_SEPARATORS = ",;\t|"
+_DECLARED = re.compile(r'"?sep=(.)"?[,;\t]*[\r\n]*', re.IGNORECASE)
+"""The line by which Excel learns the separator."""
+_LINE = re.compile(r"[^\r\n]*(?:\r\n?|\n)|[^\r\n]+")
+_QUOTED = re.compile(r'(?<![^\r\n,;\t|"])"[^"]*"')
+_NUMBER = re.compile(r"\s*[-+\u20ac$\u00a3]?\s?\d[\d\s.,:/%-]*")
+_SAMPLE = 100
+"""Rows that show what the separator is."""
+_FORMULA = ("=", "+", "-", "@", "\t", "\r", "\n")
+_QUOTING = 'put cells that contain the separator in "quotes"'
+_json = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
+
+
+class _Malformed(ValueError):
+    def __init__(self, name: str, line: int, reason: str) -> None:
+        super().__init__(f"{name}:{line}: {reason}")
+        self.line = line
+
+
+class _Record(NamedTuple):
+    line: int
+    last_line: int
+    cells: list[str]
+
+
+class Layout(NamedTuple):
+    """The separator and the header of a table."""
+
+    separator: str
+    names: list[str]
+    """Empty if there is no header yet."""
+    line: int = 0
+    """Where the header begins."""
+    trims: bool = False
+    """Typed by hand, with a space after each separator."""
+    line_end: str = "\r\n"
+
+
+def read(text: str, name: str, separator: str = "") -> Iterator[dict[str, str | None]]:
+    """Yield the rows of a CSV text as objects; `name` is used in errors.
+
+    Cells that a row lacks are None. Columns of the same name are numbered.
+
+    >>> list(read("Prices\\n\\na;a\\n1;2,5\\n;\\n", "prices.csv"))
+    [{'a': '1', 'a_2': '2,5'}]
+
+    Raises:
+        ValueError: before the first row, if the text is malformed or ambiguous.
+    """
+
+    def lines() -> Iterator[str]:
+        return (line[0] for line in _LINE.finditer(text.lstrip(MARK)))
+
+    def body() -> Iterator[_Record]:
+        records = _records(lines(), name, found.separator, found.trims)
+        return (record for record in records if record.line > found.line)
+
+    found = layout(lines, name, separator)
+    width = _width(found.names)
+    for record in body():
+        used = _width(record.cells)
+        if used > len(found.names):
+            raise ValueError(
+                f"{name}:{record.line}: the row has {used} cells, but the header has "
+                f"{len(found.names)}; {_QUOTING}, or name the separator in a first line such as sep=;"
+            )
+        width = max(width, used)
+    names = unique(found.names[:width])
+    for record in body():
+        if width == 1 or _width(record.cells):
+            yield dict(itertools.zip_longest(names, record.cells[:width]))
+
+
+def unique(names: Sequence[str]) -> list[str]:
+    """Return names of columns with a number after each repetition.
+
+    >>> unique(["phone", "phone", "phone_2"])
+    ['phone', 'phone_3', 'phone_2']
+    """
+    found: dict[str, None] = {}
+    given = set(names)
+    for name in names:
+        numbered = (f"{name}_{number}" for number in itertools.count(2))
+        free = (other for other in numbered if other not in given and other not in found)
+        found[next(free) if name in found else name] = None
+    return list(found)
+
+
+def layout(lines: Callable[[], Iterator[str]], name: str, separator: str = "") -> Layout:
+    """Return the layout of a table from its beginning; each call of `lines` starts at the first line.
+
+    Raises:
+        ValueError: it is malformed or ambiguous.
+    """
+    if len(separator) > 1 or separator in ('"', "\r", "\n"):
+        raise ValueError(f"invalid separator {separator!r}: expected one character, such as ';'")
+    start = list(itertools.islice(lines(), _SAMPLE))
+    first = start[0] if start else ""
+    declared = _DECLARED.fullmatch(first)
+    separator = separator or (declared[1] if declared else "")
+    sample = _QUOTED.sub("", "".join(start))
+    marks = separator or [mark for mark in _SEPARATORS if mark in sample]
+    found = _best(lines, name, marks) or _candidate(lines, name, separator or ",")[0]
+    return found._replace(line_end=first[len(first.rstrip("\r\n")) :] or found.line_end)
+
+
+def _best(lines: Callable[[], Iterator[str]], name: str, marks: Iterable[str]) -> Layout | None:
+    """Return the layout whose separator makes columns of the header, and rows of one length below it."""
+    ranked, errors = [], []
+    for mark in marks:
+        try:
+            found, is_ragged = _candidate(lines, name, mark)
+        except _Malformed as error:
+            errors.append(error)
+            continue
+        if len(found.names) > 1:
+            ranked.append(((mark == "|", is_ragged, found.line), found))
+    if not ranked:
+        if errors:  # the separator that was read furthest is the likeliest
+            raise max(errors, key=lambda error: error.line)
+        return None
+    top = min(rank for rank, _ in ranked)
+    best = [found for rank, found in ranked if rank == top]
+    if len(best) > 1:
+        shown = " or ".join(repr(found.separator) for found in best)
+        raise ValueError(
+            f"{name}: the columns are separated by {shown}: add the line sep=; above the header"
+        )
+    return best[0]
+
+
+def _candidate(
+    lines: Callable[[], Iterator[str]], name: str, separator: str
+) -> tuple[Layout, bool]:
+    """Return the layout with a separator, and whether its first rows differ in length."""
+
+    def sample(trims: bool) -> list[_Record]:
+        records = _records(lines(), name, separator, trims)
+        return list(itertools.islice((r for r in records if _width(r.cells)), _SAMPLE))
+
+    records = sample(trims=False)
+    title = _title(records, name)
+    if not records:
+        return Layout(separator, []), False
+    names, trims = records[title].cells, False
+    if len(names) > 1 and all(cell[:1] == " " for cell in names[1:]):
+        trimmed = sample(trims=True)
+        if trimmed[title].cells != names:  # else the spaces are in quotes
+            records, trims = trimmed, True
+    is_ragged = len({len(record.cells) for record in records[title:]}) > 1
+    return Layout(separator, records[title].cells, records[title].line, trims), is_ragged
+
+
+def _records(lines: Iterable[str], name: str, separator: str, trims: bool) -> Iterator[_Record]:
+    """Yield the records except blank lines and `sep=`."""
+    csv.field_size_limit(sys.maxsize)
+    rest = iter(lines)
+    first = next(rest, "")
+    kept = itertools.chain(["\n" if _DECLARED.fullmatch(first) else first], rest)
+    reader = csv.reader(kept, delimiter=separator, skipinitialspace=trims, strict=True)
+    line = 1
+    try:
+        for cells in reader:
+            if cells:
+                yield _Record(line, reader.line_num, cells)
+            line = reader.line_num + 1
+    except csv.Error as error:
+        reason = f'invalid CSV ({error}); close each quoted cell, and write " in it as ""'
+        raise _Malformed(name, line, reason) from None
+
+
+def _width(cells: Sequence[str]) -> int:
+    """Return the number of cells without the blank ones at the end."""
+    width = len(cells)
+    while width and not cells[width - 1].strip():
+        width -= 1
+    return width
+
+
+def _title(records: Sequence[_Record], name: str) -> int:
+    """Return how many lines with a single value are above a line of different names and a table.
+
+    Raises:
+        ValueError: these lines may as well be the beginning of a table with one column.
+    """
+    above = list(itertools.takewhile(lambda record: _width(record.cells) == 1, records))
+    if not above or len(above) == len(records):
+        return 0
+    header, *body = records[len(above) :]
+    names = [cell for cell in header.cells if cell]
+    if len(set(names)) < 2 or _NUMBER.fullmatch(names[0]):
+        return 0
+    is_table = bool(body) and all(len(record.cells) > 1 for record in body)
+    if header.line > above[-1].last_line + 1:
+        return len(above) if is_table or not body or len(body) >= len(above) else 0
+    if not is_table:
+        return 0
+    if len(above[0].cells) > 1:  # spreadsheets fill up the row of a title
+        return len(above)
+    if any(map(_NUMBER.fullmatch, names)) or not _is_evident(above[0].cells[0], header, body):
+        raise _Malformed(
+            name,
+            header.line,
+            f"the row has {len(header.cells)} cells, but the line above it has one; put an empty "
+            f"line below a title, or {_QUOTING}",
+        )
+    return len(above)
+
+
+def _is_evident(title: str, header: _Record, body: Sequence[_Record]) -> bool:
+    """Return whether a line directly above a header cannot be the name of a single column."""
+    if title.startswith("#") or re.search(r":| \d", title):
+        return True
+    columns = zip(*(record.cells for record in (header, *body)))
+    return any(all(map(_NUMBER.fullmatch, column[1:])) for column in columns)
+
+
+def keys_of(items: Iterable[Mapping[str, Any]]) -> list[str]:
+    """Return the keys of objects, in the order in which they first appear."""
+    return list(dict.fromkeys(key for item in items for key in item))
+
+
+def header(keys: Sequence[str]) -> str:
+    """Return the first row, after the byte-order mark without which Excel does not read UTF-8.
+
+    >>> header(["id", "=socket"])
+    "\\ufeffid,'=socket\\r\\n"
+    """
+    return MARK + _line([_cell(key) for key in keys], Layout(",", []), _SEPARATORS)
+
+
+def rows(items: Iterable[Mapping[str, Any]], keys: Sequence[str]) -> str:
+    """Return a row for each object, with its values under these keys.
+
+    >>> rows([{"a": "=1+1", "b": -1}, {"a": None, "b": True}], ["a", "b"])
+    "'=1+1,-1\\r\\n,true\\r\\n"
+    """
+    form = Layout(",", [])
+    return "".join(_line([_cell(item.get(key)) for key in keys], form) for item in items)
+
+
+def continuation(items: Sequence[Mapping[str, Any]], table: Layout, protect: bool) -> str:
+    """Return the rows of objects for the end of a table, and a header if it has none yet.
+
+    Without `protect`, texts that look like formulas get no apostrophe.
+
+    Raises:
+        ValueError: a key is not a column of the table.
+    """
+    keys = keys_of(items)
+    names = table.names or [_cell(key, protect) for key in keys]
+    if not names:
+        raise ValueError("the rows have no columns")
+    places = {name: place for place, name in enumerate(unique(names))}
+    columns = {key: places.get(key, places.get(_cell(key))) for key in keys}
+    by_place = {place: key for key, place in columns.items()}
+    for key, place in columns.items():
+        if place is None or by_place[place] != key:
+            raise ValueError(
+                f'the file has no column "{key}", only {", ".join(places)}; '
+                "remove the key, or add the column to the file"
+            )
+    ordered = [by_place.get(place) for place in range(len(names))]
+    return ("" if table.names else _line(names, table, _SEPARATORS)) + "".join(
+        _line(["" if key is None else _cell(item.get(key), protect) for key in ordered], table)
+        for item in items
+    )
+
+
+def _cell(value: Any, protect: bool = True) -> str:
+    """Return a value as a cell: texts as they are, None as nothing, everything else as JSON."""
+    if value is None:
+        return ""
+    if isinstance(value, str):
+        return f"'{value}" if protect and value.startswith(_FORMULA) else value
+    return _json(value)
+
+
+def _line(cells: Sequence[str], table: Layout, marks: str = "") -> str:
+    """Return a row; cells with one of `marks` are quoted, too, so that the separator is evident."""
+    if len(cells) == 1:
+        marks = _SEPARATORS
+    # `csv.writer` leaves line breaks unquoted that are not part of its line end.
+    special = re.compile(f'^ |["\r\n{re.escape(table.separator + marks)}]').search
+    quoted = ['"' + cell.replace('"', '""') + '"' if special(cell) else cell for cell in cells]
+    return (table.separator.join(quoted) or '""') + table.line_end
