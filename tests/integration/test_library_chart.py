@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.command import Command
-from tests.integration.test_library_entries import load
+from tests.library_entries import load
 
 
 def test_numbers_are_kept() -> None:
@@ -20,6 +20,16 @@ def test_numbers_are_kept() -> None:
     for value in ("tea", None, [1], {"name": "tea"}, float("nan"), "inf"):
         with pytest.raises(ValueError, match="no number to draw"):
             show(value)
+
+
+def test_numbers_are_read_as_people_write_them(capsys: pytest.CaptureFixture[str]) -> None:
+    show = load("chart")["show"]
+    texts = ("12,5", "0,125", "1.234,5", "-1,234.5", "1\u00a0234,5", "1,234,567", "1.234")
+    assert list(map(show, texts)) == [12.5, 0.125, 1234.5, -1234.5, 1234.5, 1234567, 1.234]
+    with pytest.raises(ValueError, match=r'price: "1,234" is ambiguous; write 1234 or 1\.234'):
+        show({"price": "1,234", "count": 2})
+    assert show({"price": "12 EUR", "day": "01.02.2024", "count": 2}) == {"count": 2}
+    assert capsys.readouterr().out.endswith("not numbers: price, day\n")
 
 
 @pytest.mark.process

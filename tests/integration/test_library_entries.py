@@ -1,155 +1,23 @@
-"""The entries that come with flowctl, against servers and files of the test."""
+"""The entries for databases and files that come with flowctl, and all entries in executors."""
 
 from __future__ import annotations
 
-import hashlib
-import hmac
 import json
-import threading
+import sqlite3
+import subprocess
+import sys
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
-from email import message_from_string
-from http.server import BaseHTTPRequestHandler, HTTPServer
+from contextlib import closing
 from pathlib import Path
-from socketserver import StreamRequestHandler, TCPServer
-from types import SimpleNamespace
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
+from agentd.worker.launch import PROGRAM
 from flowctl.services import library
 from tests.command import Command
-
-S = TypeVar("S", bound=TCPServer)
-
-
-def load(name: str) -> dict[str, Any]:
-    """Return the functions of an entry."""
-    (entry,) = (entry for entry in library.builtin() if entry.name == name)
-    module: dict[str, Any] = {}
-    exec(compile(entry.recipe.processors[0].source.code, name, "exec"), module)
-    return module
-
-
-class Handler(BaseHTTPRequestHandler):
-    """Answers with what it received; `/status/503` fails with this status."""
-
-    def do_POST(self) -> None:
-        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        head, _, status = self.path.rpartition("/")
-        code = int(status) if head == "/status" else 200
-        answer = {"method": self.command, "headers": dict(self.headers), "body": body.decode()}
-        self.server.seen.append(answer)  # type: ignore[attr-defined]
-        self.send_response(code)
-        if code == 302:
-            self.send_header("Location", "/")
-        self.send_header("Content-Type", "application/json")
-        self.end_headers()
-        self.wfile.write(json.dumps(answer).encode())
-
-    do_GET = do_PUT = do_POST  # noqa: N815 - names of the standard library
-
-    def log_message(self, *_args: object) -> None:
-        """Write nothing."""
-
-
-@contextmanager
-def served(server: S) -> Iterator[S]:
-    """Run a server, whose `seen` collects what it received."""
-    with server:
-        server.seen = []  # type: ignore[attr-defined]
-        thread = threading.Thread(target=server.serve_forever)
-        thread.start()
-        try:
-            yield server
-        finally:
-            server.shutdown()
-            thread.join()
-
-
-@pytest.fixture
-def server() -> Iterator[HTTPServer]:
-    with served(HTTPServer(("127.0.0.1", 0), Handler)) as made:
-        yield made
-
-
-def url(server: HTTPServer, path: str = "/") -> str:
-    return f"http://127.0.0.1:{server.server_port}{path}"
-
-
-def test_http_request(server: HTTPServer) -> None:
-    request = load("http-request")["request"]
-    assert request(url(server))["body"]["method"] == "GET"
-    sent = {"url": url(server), "method": "PUT", "body": {"a": 1}, "headers": {"X-Key": "k"}}
-    answer = request(sent)
-    assert answer["status"] == 200
-    assert json.loads(answer["body"]["body"]) == {"a": 1}
-    headers = {key.lower(): value for key, value in answer["body"]["headers"].items()}
-    assert (headers["x-key"], headers["content-type"]) == ("k", "application/json")
-    with pytest.raises(ConnectionError, match="status 503"):
-        request(url(server, "/status/503"))
-    assert request(url(server, "/status/302"))["status"] == 200
-    with pytest.raises(ValueError, match="status 302"):
-        request(url(server, "/status/302"), "POST", "text")
-    with pytest.raises(ValueError, match="status 404"):
-        request(url(server, "/status/404"))
-    with pytest.raises(ValueError, match="not an HTTP address"):
-        request("file:///etc/hostname")
-
-
-def test_webhook(server: HTTPServer, monkeypatch: pytest.MonkeyPatch) -> None:
-    send = load("webhook")["send"]
-    monkeypatch.setenv("WEBHOOK_URL", url(server))
-    monkeypatch.setenv("WEBHOOK_SECRET", "s")
-    assert send({"order": 7}, SimpleNamespace(call_id="c7")) == 200
-    (seen,) = server.seen  # type: ignore[attr-defined]
-    headers = {key.lower(): value for key, value in seen["headers"].items()}
-    digest = hmac.new(b"s", seen["body"].encode(), hashlib.sha256).hexdigest()
-    assert json.loads(seen["body"]) == {"order": 7}
-    assert (headers["idempotency-key"], headers["x-signature-256"]) == ("c7", f"sha256={digest}")
-    monkeypatch.setenv("WEBHOOK_URL", url(server, "/status/500"))
-    with pytest.raises(ConnectionError, match="status 500"):
-        send(1, SimpleNamespace(call_id="c8"))
-
-
-class MailHandler(StreamRequestHandler):
-    """Accepts every e-mail."""
-
-    def handle(self) -> None:
-        self._say("220 test")
-        while words := self.rfile.readline().decode().upper().split():
-            if words[0] == "DATA":
-                self._say("354 go on")
-                lines = iter(self.rfile.readline, b".\r\n")
-                self.server.seen.append(b"".join(lines).decode())  # type: ignore[attr-defined]
-            self._say("221 bye" if words[0] == "QUIT" else "250 ok")
-
-    def _say(self, line: str) -> None:
-        self.wfile.write(f"{line}\r\n".encode())
-
-
-def test_send_email(monkeypatch: pytest.MonkeyPatch) -> None:
-    send = load("send-email")["send"]
-    with served(TCPServer(("127.0.0.1", 0), MailHandler)) as server:
-        for name, value in (("HOST", "127.0.0.1"), ("PORT", str(server.server_address[1]))):
-            monkeypatch.setenv(f"SMTP_{name}", value)
-        monkeypatch.setenv("MAIL_FROM", "flow@test")
-        with pytest.raises(ValueError, match="no recipient"):
-            send("hello")
-        monkeypatch.setenv("MAIL_TO", "ana@test")
-        assert send("hello", subject="greeting") == ["ana@test"]
-        message = {
-            "text": "hi",
-            "html": "<b>hi</b>",
-            "to": ["bo@test", "cy@test"],
-            "subject": "both",
-        }
-        assert send(message) == ["bo@test", "cy@test"]
-        received = server.seen  # type: ignore[attr-defined]
-    first, second = map(message_from_string, received)
-    assert (first["From"], first["To"], first["Subject"]) == ("flow@test", "ana@test", "greeting")
-    assert first.get_payload().strip().startswith("hello")  # type: ignore[union-attr]
-    assert [part.get_content_type() for part in second.walk()][1:] == ["text/plain", "text/html"]
+from tests.library_entries import load, new_context
+from tests.web_server import reply, web_server
 
 
 def _check_queries(query: Callable[..., Any], mark: str) -> None:
@@ -161,71 +29,202 @@ def _check_queries(query: Callable[..., Any], mark: str) -> None:
     ]  # fmt: skip
 
 
-def test_sqlite_query(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("version", [1, 2])
+def test_sqlite_query(version: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SQLITE_FILE", str(tmp_path / "items.db"))
-    _check_queries(load("sqlite-query")["query"], "?")
+    _check_queries(load("sqlite-query", version)["query"], "?")
 
 
-@pytest.mark.postgres
-def test_postgres_query(postgres_empty_url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_values_of_sqlite(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("SQLITE_FILE", str(tmp_path / "items.db"))
+    query = load("sqlite-query")["query"]
+    assert query("SELECT 1 id, 2 id, x'00ff' photo, -9e999 low, ? more", [{"a": None}]) == [
+        {"id": 1, "id_2": 2, "photo": "AP8=", "low": "-Infinity", "more": '{"a": null}'}
+    ]
+    with pytest.raises(ValueError, match="expected a list or an object"):
+        query("SELECT ?, ?", "ab")
+    query("CREATE TABLE item (id)")
+    with pytest.raises(sqlite3.OperationalError, match="column 'name'"):
+        query("WITH t AS (SELECT 1) INSERT INTO item VALUES (1) RETURNING CAST(x'ff' AS TEXT) name")
+    assert query("SELECT * FROM item") == [], "a call that fails changes nothing"
+
+
+@pytest.fixture
+def postgres(postgres_empty_url: str, monkeypatch: pytest.MonkeyPatch) -> Iterator[dict[str, Any]]:
     monkeypatch.setenv("POSTGRES_URL", postgres_empty_url)
     module = load("postgres-query")
-    _check_queries(module["query"], "%s")
-    with closing(module["_connection"]), pytest.raises(Exception, match="nothing"):
-        module["query"]("SELECT * FROM nothing")
-    assert len(module["query"]("SELECT * FROM item")) == 2, "it connects again"
-    with pytest.raises((module["psycopg2"].OperationalError, module["psycopg2"].InterfaceError)):
-        module["query"]("SELECT pg_terminate_backend(pg_backend_pid())")
-    assert len(module["query"]("SELECT * FROM item")) == 2, "the repeated call connects again"
+    yield module
     module["_connection"].close()
 
 
-def test_csv_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    module, file = load("csv-files"), str(tmp_path / "items.csv")
-    monkeypatch.setenv("CSV_FILE", file)
-    assert module["write"]({"id": 1, "name": "tea, green"}) == 1
-    assert module["write"]([{"name": "cup", "id": 2}, {"id": 3}]) == 2
-    assert Path(file).read_text().splitlines()[0] == "id,name"
-    assert [*module["read"](file)] == [
-        {"id": "1", "name": "tea, green"}, {"id": "2", "name": "cup"}, {"id": "3", "name": ""},
-    ]  # fmt: skip
-    Path(file).write_text("\ufeffid,name\n1,tea", encoding="utf-8")
-    with pytest.raises(ValueError, match="color"):
-        module["write"]([{"id": 2}, {"color": "red"}])
-    module["write"]({"id": 2, "name": "cup"})
-    assert [row["id"] for row in module["read"](file)] == ["1", "2"]
+@pytest.mark.postgres
+def test_postgres_query(postgres: dict[str, Any]) -> None:
+    query, driver = postgres["query"], postgres["psycopg2"]
+    _check_queries(query, "%s")
+    with closing(postgres["_connection"]), pytest.raises(driver.Error, match="nothing"):
+        query("SELECT * FROM nothing")
+    assert len(query("SELECT * FROM item")) == 2, "it connects again"
+    with pytest.raises(driver.OperationalError):
+        query("SELECT pg_terminate_backend(pg_backend_pid())")
+    with pytest.raises(ValueError, match="select fewer rows"):
+        query("DELETE FROM item RETURNING repeat('x', 9000000)")
+    assert len(query("SELECT * FROM item")) == 2, "a call that fails changes nothing"
 
 
-def test_json_lines(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    module, file = load("json-lines"), str(tmp_path / "items.jsonl")
-    monkeypatch.setenv("JSONL_FILE", file)
-    for value in ({"id": 1}, ["ü", None]):
-        module["write"](value)
-    assert [*module["read"](file)] == [{"id": 1}, ["ü", None]]
-    Path(file).write_text("1\n2")
-    module["write"](3)
-    assert [*module["read"](file)] == [1, 2, 3]
-    (tmp_path / "items.jsonl").write_text("1\n{\n")
-    with pytest.raises(ValueError, match=r"items\.jsonl:2: "):
-        list(module["read"](file))
+@pytest.mark.postgres
+def test_values_of_postgres(postgres: dict[str, Any]) -> None:
+    query = postgres["query"]
+    query("SET timezone = 'Europe/Berlin'")
+    expected = {
+        "12345678901234567890.10": "12345678901234567890.10",
+        "ARRAY[1.10, NULL]": ["1.10", None],
+        "'NaN'::float8": "NaN",
+        "ARRAY['-inf'::float8]": ["-Infinity"],
+        "date '2024-02-29'": "2024-02-29",
+        "date 'infinity'": "infinity",
+        "time '24:00'": "24:00:00",
+        "timestamp '2024-01-02 03:04:05.6'": "2024-01-02T03:04:05.6",
+        "ARRAY[timestamptz '2024-01-02 03:04Z']": ["2024-01-02T04:04:00+01:00"],
+        "interval '1 month 2 days'": "1 mon 2 days",
+        "'\\x00ff'::bytea": "AP8=",
+        "ARRAY['\\x00ff'::bytea]": ["AP8="],
+        "numrange(1, 2.5)": "[1,2.5)",
+        "'[{\"a\": null}]'::jsonb": [{"a": None}],
+        "NULL::date": None,
+    }
+    (row,) = query("SELECT " + ", ".join(f"{sql} AS v" for sql in expected))
+    assert list(row.values()) == list(expected.values())
+    assert query("SELECT %s::jsonb a, %s b", [{"k": "ü"}, [1]]) == [{"a": {"k": "ü"}, "b": [1]}]
+
+
+@pytest.mark.postgres
+def test_a_commit_without_an_answer_is_not_repeated(postgres: dict[str, Any]) -> None:
+    postgres["query"](
+        "CREATE TABLE item (id int);"
+        "CREATE FUNCTION cut() RETURNS trigger LANGUAGE plpgsql"
+        " AS 'BEGIN PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(5); RETURN NULL; END';"
+        "CREATE CONSTRAINT TRIGGER cut AFTER INSERT ON item INITIALLY DEFERRED"
+        " FOR EACH ROW EXECUTE FUNCTION cut()"
+    )
+    with pytest.raises(RuntimeError, match="may have taken effect"):
+        postgres["query"]("INSERT INTO item VALUES (1)")
+
+
+def write(entry: str, file: Path, value: object, **options: str) -> Any:
+    return load(entry)["write"](value, str(file), **options, context=new_context())
+
+
+def read(entry: str, file: Path, **options: str) -> list[Any]:
+    return list(load(entry)["read"](str(file), **options))
+
+
+def test_csv_files(tmp_path: Path) -> None:
+    file = tmp_path / "items.csv"
+    assert write("csv-files", file, [{"id": 1}, {"name": "tea, green", "id": True}]) == 2
+    assert write("csv-files", file, {"name": {"a": None}, "id": -3}) == 1
+    content = b'id,name\r\n1,\r\ntrue,"tea, green"\r\n-3,"{""a"":null}"\r\n'
+    assert file.read_bytes() == content
+    assert read("csv-files", file)[1] == {"id": "true", "name": "tea, green"}
+    with pytest.raises(ValueError, match='no column "color"'):
+        write("csv-files", file, [{"id": 2}, {"color": "red"}])
+    with pytest.raises(ValueError, match="row 2 is not an object"):
+        write("csv-files", file, [{"id": 2}, "ab"])
+    assert file.read_bytes() == content
+
+
+@pytest.mark.parametrize(
+    ("before", "added", "encoding"),
+    [
+        ("id;name\r\n1;ä\r\n", "2;ü,5\r\n", "utf-8-sig"),
+        ("sep=;\nname;id\nä;1", "\nü,5;2\n", "utf-8"),
+        ("Stock\r\n\r\nid\tname\r\n1\tä", "\r\n2\tü,5\r\n", "utf-16"),
+        ("\ufeffid,name\n1,ä\n", '2,"ü,5"\n', "utf-16-be"),
+        ("id;name;\r1;ä;\r", "2;ü,5;\r", "cp1252"),
+    ],
+)
+def test_rows_are_appended_in_the_form_of_the_file(
+    tmp_path: Path, before: str, added: str, encoding: str
+) -> None:
+    file, options = tmp_path / "items.csv", {"encoding": "cp1252"} if encoding == "cp1252" else {}
+    file.write_bytes(before.encode(encoding))
+    write("csv-files", file, {"id": 2, "name": "ü,5"}, **options)
+    assert file.read_bytes() == (before + added).encode(encoding)
+    rows = [{"id": "1", "name": "ä"}, {"id": "2", "name": "ü,5"}]
+    assert read("csv-files", file, **options) == rows
+
+
+def test_a_code_page_is_never_guessed(tmp_path: Path) -> None:
+    file = tmp_path / "items.csv"
+    file.write_bytes("name\nZoë\n".encode("cp1252"))
+    with pytest.raises(ValueError, match=r"items.csv:2:3: the byte 0xEB .*iconv"):
+        read("csv-files", file)
+    with pytest.raises(ValueError, match=r"items.csv:2:3: the byte 0xEB"):
+        write("csv-files", file, {"name": "ü"})
+    with pytest.raises(ValueError, match="'ő' cannot be written in cp1252"):
+        write("csv-files", file, {"name": "ő"}, encoding="cp1252")
+
+
+def test_formulas_are_protected_unless_that_is_turned_off(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    file = tmp_path / "items.csv"
+    write("csv-files", file, {"=a": "=1+1"})
+    monkeypatch.setenv("CSV_PROTECT", "false")
+    write("csv-files", file, {"=a": "-5"})
+    assert file.read_text().split() == ["'=a", "'=1+1", "-5"]
+
+
+def test_json_lines(tmp_path: Path) -> None:
+    file = tmp_path / "items.jsonl"
+    for value in ({"id": 1}, ["ü\u2028", None]):
+        write("json-lines", file, value)
+    assert read("json-lines", file) == [{"id": 1}, ["ü\u2028", None]]
+    file.write_text("1\r\n2", encoding="utf-16")
+    write("json-lines", file, 3)
+    assert read("json-lines", file) == [1, 2, 3]
+    for line, reason in (("{", "Expecting"), ('{"a":1,"a":2}', "duplicate key"), ("NaN", "NaN")):
+        file.write_text(f"1\n{line}\n")
+        with pytest.raises(ValueError, match=rf"items\.jsonl:2: {reason}"):
+            read("json-lines", file)
+
+
+@pytest.mark.parametrize("entry", ["csv-files", "json-lines"])
+def test_a_repeated_call_writes_once(tmp_path: Path, entry: str) -> None:
+    file, first, second = tmp_path / "items", new_context(), new_context()
+    for context in (first, second, first, second):
+        load(entry)["write"]({"id": "1"}, str(file), context=context)
+    assert read(entry, file) == [{"id": "1"}] * 2
+
+
+def test_entries_load_with_only_the_standard_library() -> None:
+    program = (
+        "import json, runpy, sys\n"
+        f"load = runpy.run_path({str(PROGRAM)!r})['load']\n"
+        "sys.meta_path.append(load('authoring').Unmarked)\n"
+        "for code in json.load(sys.stdin): exec(code, {})\n"
+    )
+    specs = [item for entry in library.builtin() for item in entry.recipe.processors]
+    codes = json.dumps([item.source.code for item in specs if not item.requirements])
+    subprocess.run([sys.executable, "-I", "-S", "-c", program], input=codes, text=True, check=True)
 
 
 @pytest.mark.process
-def test_inserted_entries_work_at_once(tmp_path: Path, server: HTTPServer) -> None:
+@pytest.mark.parametrize("version", ["@1", ""])
+def test_inserted_entries_work_at_once(tmp_path: Path, version: str) -> None:
     """Rows of a CSV file are posted to a server and written as JSON Lines, without any installation."""
     flowctl = Command(tmp_path / "home")
     for name in ("csv-files", "json-lines", "webhook"):
-        flowctl.ok("library", "insert", name, "--into", "import")
-    flowctl.ok("update", "processor", "webhook", "--env", f"WEBHOOK_URL={url(server)}")
+        flowctl.ok("library", "insert", name + version, "--into", "import")
     flowctl.ok("update", "processor", "json-lines", "--env", f"JSONL_FILE={tmp_path}/out.jsonl")
     for target in ("webhook.send", "json-lines.write"):
         flowctl.ok("add", "plug", "csv-files.read", target)
     recipe, rows = tmp_path / "import.yaml", tmp_path / "in.csv"
-    recipe.write_text(flowctl.ok("export", "import").out)
     rows.write_text("id,name\n1,tea\n2,cup\n")
-    flowctl.ok("run", str(recipe), "--input", f'csv-files.read="{rows}"')
+    with web_server(reply()) as server:
+        flowctl.ok("update", "processor", "webhook", "--env", f"WEBHOOK_URL={server.url}")
+        recipe.write_text(flowctl.ok("export", "import").out)
+        flowctl.ok("run", str(recipe), "--input", f'csv-files.read="{rows}"')
     expected = [{"id": "1", "name": "tea"}, {"id": "2", "name": "cup"}]
     written = (tmp_path / "out.jsonl").read_text().splitlines()
-    posted = [answer["body"] for answer in server.seen]  # type: ignore[attr-defined]
     assert sorted(map(json.loads, written), key=str) == expected
-    assert sorted(map(json.loads, posted), key=str) == expected
+    assert sorted((json.loads(item.body) for item in server.requests), key=str) == expected

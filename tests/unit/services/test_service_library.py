@@ -154,8 +154,8 @@ def test_an_update_does_not_choose_between_two_changes(user: Control) -> None:
 
 
 def test_entries_are_found_and_deleted(user: Control) -> None:
-    library.add(user, "rows", ["parse"], "reads rows")
-    assert [entry.name for entry in library.listed(user, "READS rows")] == ["rows"]
+    library.add(user, "rows", ["parse"], "parses rows")
+    assert [entry.name for entry in library.listed(user, "PARSES rows")] == ["rows"]
     assert {"http-request", "rows", "webhook"} <= {entry.name for entry in library.listed(user)}
     with pytest.raises(NotFound, match="rows@7"):
         library.find(user, "rows@7")
@@ -167,3 +167,16 @@ def test_entries_are_found_and_deleted(user: Control) -> None:
     with pytest.raises(NotFound, match="rows"):
         library.find(user, "rows")
     assert library.add(user, "rows", ["parse"]).version == 2
+
+
+@pytest.mark.parametrize("name", sorted({entry.name for entry in library.builtin()}))
+def test_the_first_version_of_an_included_entry_is_updated(user: Control, name: str) -> None:
+    insert(user, f"{name}@1")
+    first = processors.find(user, name).spec
+    own = dict.fromkeys([*first.env, "MINE"], "mine")
+    edit(user, name, env=own, retry=replace(first.retry, max=9))
+    assert processors.find(user, name).spec.source == first.source
+    update(user, name)
+    found, (newest,) = processors.find(user, name).spec, library.find(user, name).recipe.processors
+    assert found.source.code == newest.source.code != first.source.code
+    assert (found.env, found.retry.max) == (newest.env | own, 9)

@@ -1,0 +1,86 @@
+network: postgres-query
+processors:
+  postgres-query:
+    description: Execute SQL in the Postgres database POSTGRES_URL.
+    source:
+      code: |
+        """Queries to a Postgres database."""
+
+        from __future__ import annotations
+
+        import os
+        import re
+        from contextlib import suppress
+
+        import psycopg2
+        from psycopg2 import extensions, extras
+
+        from flowctl.portable import json_values, sql_rows
+
+        _connection = None
+
+
+        def query(sql: str | dict, parameters: list | dict | None = None) -> list[dict]:
+            """Execute a statement in one transaction and return its rows as objects.
+
+            `sql` may be an object with `sql` and `parameters`. Write `%s` or `%(name)s` for parameters;
+            lists are arrays, and objects JSON. Decimals, dates, times, intervals and ranges are returned as
+            text, bytea as Base64. The connection remains open between calls.
+            """
+            global _connection
+            if isinstance(sql, dict):
+                return query(**{"parameters": parameters, **sql})
+            if _connection is None or _connection.closed:
+                _connection = _connect()
+            try:
+                with _connection.cursor() as cursor:
+                    cursor.execute(sql, sql_rows.parameters(parameters, _parameter))
+                    rows = sql_rows.fetch(cursor)
+            except BaseException:
+                with suppress(psycopg2.Error):
+                    _connection.rollback()
+                raise
+            try:
+                _connection.commit()
+            except psycopg2.Error as error:
+                if not _connection.closed:
+                    raise
+                raise RuntimeError(
+                    "the connection was lost during the commit; the statement may have taken effect, "
+                    "so it is not repeated"
+                ) from error
+            return rows
+
+
+        def _parameter(value: object) -> object:
+            return extras.Json(value) if isinstance(value, dict) else value
+
+
+        def _timestamp(text: str) -> str:
+            """Return a timestamp in ISO 8601; `infinity` and years BC remain as they are."""
+            found = re.fullmatch(r"(\S+) ([\d:.]+)([-+]\d\d)?(:[\d:]+)?", text)
+            if not found:
+                return text
+            return f"{found[1]}T{found[2]}" + (found[3] + (found[4] or ":00") if found[3] else "")
+
+
+        _TYPES = (
+            ((1700, 1082, 1083, 1266, 1186), (1231, 1182, 1183, 1270, 1187), str),  # numeric to interval
+            ((3904, 3906, 3908, 3910, 3912, 3926), (3905, 3907, 3909, 3911, 3913, 3927), str),  # ranges
+            ((1114, 1184), (1115, 1185), _timestamp),
+            ((114, 3802), (199, 3807), json_values.parse),
+        )
+        """OIDs of types and of their arrays. Python's types would lose months, `infinity` and 24:00."""
+
+
+        def _connect():
+            connection = psycopg2.connect(os.environ["POSTGRES_URL"], connect_timeout=30, client_encoding="utf8")
+            for types, arrays, read in _TYPES:
+                single = extensions.new_type(types, "value", lambda text, _, read=read: text and read(text))
+                extensions.register_type(single, connection)
+                extensions.register_type(extensions.new_array_type(arrays, "values", single), connection)
+            return connection
+    requirements: [psycopg2-binary]
+    sockets: {query: query}
+    env: {POSTGRES_URL: "postgresql://localhost/postgres"}
+    retry: {max: 2, on: [psycopg2.OperationalError, psycopg2.InterfaceError]}
