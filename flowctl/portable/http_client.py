@@ -50,7 +50,7 @@ def request(
         RuntimeError: it failed, but may have had an effect that a repetition would have again.
         ValueError: it is invalid or was refused, or the response cannot be used.
     """
-    if isinstance(timeout, bool) or not isinstance(timeout, (int, float)) or not timeout > 0:
+    if type(timeout) not in (int, float) or not timeout > 0:
         raise ValueError(f"invalid timeout {timeout!r}: expected a positive number of seconds")
     name = f"{method} {name or address(url)}"
     repeatable = repeatable or method in IDEMPOTENT

@@ -6,9 +6,11 @@ import json
 import sqlite3
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
+from socketserver import StreamRequestHandler
 from typing import Any
 
 import pytest
@@ -228,3 +230,20 @@ def test_inserted_entries_work_at_once(tmp_path: Path, version: str) -> None:
     written = (tmp_path / "out.jsonl").read_text().splitlines()
     assert sorted(map(json.loads, written), key=str) == expected
     assert sorted((json.loads(item.body) for item in server.requests), key=str) == expected
+
+
+@pytest.mark.process
+def test_a_retry_waits_as_long_as_the_server_requests(tmp_path: Path) -> None:
+    times: list[float] = []
+
+    def respond(handler: StreamRequestHandler) -> None:
+        times.append(time.monotonic())
+        handler.wfile.write(reply(200, b"done") if times[1:] else reply(429, b"", "Retry-After: 2"))
+
+    flowctl, recipe = Command(tmp_path / "home"), tmp_path / "fetch.yaml"
+    flowctl.ok("library", "insert", "http-request", "--into", "fetch")
+    recipe.write_text(flowctl.ok("export", "fetch").out)
+    with web_server(respond) as server:
+        done = flowctl.ok("run", str(recipe), "--input", f'http-request.request="{server.url}"')
+    assert "done" in done.out
+    assert times[1] - times[0] > 1.9
