@@ -11,6 +11,9 @@ from flowctl.model.ids import CallId, RunId
 MOST_SENT = 16 * 1024 * 1024
 """Maximum size of the body of a message in bytes; RabbitMQ 4 refuses larger ones by default."""
 
+BROKER_REASONS = ("expired", "delivery_limit", "maxlen")
+"""The reasons of dead letters that a broker makes: a `ttl`, and limits that a policy of RabbitMQ sets."""
+
 
 class Failure(Struct, frozen=True, kw_only=True):
     """The failure of a call; also the JSON document that error plugs forward."""
@@ -73,6 +76,10 @@ class Message(Struct, frozen=True, kw_only=True):
     """The sender gave an idempotency key: the function runs once for all messages with it."""
     traceparent: str = ""
     sent_at: datetime | None = None
+    due: str = ""
+    """The due time of a scheduled run, as ISO text in the time zone of its schedule."""
+    scheduled: bool = False
+    """The scheduler sent it, so a pause of the schedule cancels it."""
     reason: str = ""
     """In a dead-letter queue: the reason."""
     origin: str = ""

@@ -64,7 +64,7 @@ class Accounts(Repository):
         if not self._is_served:
             raise Refused(
                 f"{self.database.driver.place} has no accounts: whoever can open this file may do everything",
-                remedy="move to Postgres: `flowctl db dump` and `flowctl db load`",
+                remedy="move to Postgres: `flowctl backup` and `flowctl restore`",
             )
         account_sql.install(self.database)
         if len(account.name.encode()) > LONGEST_NAME:
@@ -120,12 +120,6 @@ class Accounts(Repository):
         (name,) = self.database.execute("SELECT session_user").fetchone()
         verifier = self.database.driver.verifier(cursor, name, password)
         cursor.execute("ALTER ROLE SESSION_USER PASSWORD %s", (verifier,))
-
-    @reading
-    def is_pooled(self) -> bool:
-        """Return whether a pooler checked the login: it announces another process than the server's."""
-        cursor = self.database.execute("SELECT pg_backend_pid()")
-        return bool(cursor.fetchone()[0] != cursor.connection.get_backend_pid())
 
     @reading
     def hosts(self) -> list[tuple[str, str]]:
