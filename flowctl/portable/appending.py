@@ -13,7 +13,7 @@ import struct
 import zlib
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
-from typing import BinaryIO
+from typing import TYPE_CHECKING, BinaryIO
 
 from flowctl.portable import charsets
 
@@ -23,7 +23,8 @@ _BUCKET, _BUCKETS = 4096, 1024
 """The digest selects a bucket, which has its newest records first."""
 _PENDING = _BUCKET * _BUCKETS
 
-Lines = Callable[[], Iterator[str]]
+if TYPE_CHECKING:  # Python 3.8 cannot evaluate it
+    Lines = Callable[[], Iterator[str]]
 
 
 def append(path: str, key: str, make: Callable[[Lines], str], encoding: str = "") -> None:
