@@ -39,6 +39,10 @@ DEEPEST = 50
 """Maximum nesting."""
 MOST_NODES = 100_000
 """Maximum number of keys and values; those of aliases count at every use."""
+MOST_CHARACTERS = 10 * LARGEST
+"""Maximum characters of all keys and values; those of aliases count at every use."""
+LONGEST_PATH = 4_000
+"""Maximum characters of the keys that lead to a value; messages repeat them for each value."""
 
 _LOADER: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 TOO_LONG = f"the recipe is longer than {LARGEST:,} characters"
@@ -220,8 +224,10 @@ class _Composer:
         self._events = events
         self._notes = notes
         self._keep_last = keep_last
-        self._anchors: dict[str, Node] = {}
+        self._anchors: dict[str, tuple[Node, int]] = {}
+        """Each with its number of characters."""
         self._count = 0
+        self._characters = 0
 
     def document(self, text: str) -> Node:
         """Return the tree of the whole document."""
@@ -242,10 +248,11 @@ class _Composer:
     def _node(self, event: Any, path: str, level: int) -> Node:
         if isinstance(event, yaml.AliasEvent):
             return self._alias(event, level)
-        self._grow(1, level, event)
+        before = self._characters
+        self._grow(1, len(getattr(event, "value", "")), level, event)
         node = self._fresh(event, path, level)
         if event.anchor:
-            self._anchors[event.anchor] = node
+            self._anchors[event.anchor] = node, self._characters - before
         return node
 
     def _fresh(self, event: Any, path: str, level: int) -> Node:
@@ -257,14 +264,21 @@ class _Composer:
         return self._table(event, path, level)
 
     def _alias(self, event: Any, level: int) -> Node:
-        node = self._anchors.get(event.anchor)
-        if node is None:
+        if event.anchor not in self._anchors:
             raise _Unreadable(f"*{event.anchor} is not defined before this point", event.start_mark)
-        self._grow(node.size, level + node.depth - 1, event)
+        node, characters = self._anchors[event.anchor]
+        self._grow(node.size, characters, level + node.depth - 1, event)
         return node
 
-    def _grow(self, size: int, level: int, event: Any) -> None:
+    def _grow(self, size: int, characters: int, level: int, event: Any) -> None:
         self._count += size
+        self._characters += characters
+        if self._characters > MOST_CHARACTERS:
+            raise _Unreadable(
+                f"with its aliases, the recipe is longer than {MOST_CHARACTERS:,} characters",
+                event.start_mark,
+                "use long texts less often, or move them into files of the code",
+            )
         if self._count > MOST_NODES:
             raise _Unreadable(TOO_MANY, event.start_mark)
         if level > DEEPEST:
@@ -284,8 +298,11 @@ class _Composer:
         merged: list[Node] = []
         while not isinstance(event := next(self._events), yaml.MappingEndEvent):
             key = _key(event)
-            self._grow(1, level, event)
+            self._grow(1, len(key), level, event)
             inner = f"{path}.{key}" if path else key
+            if len(inner) > LONGEST_PATH:
+                message = f"this key and those above it are longer than {LONGEST_PATH:,} characters"
+                raise _Unreadable(message, event.start_mark, "use shorter keys")
             if _is_plain(event) and (complaint := blank_in_key(key)):
                 self._notes.add(inner, complaint, _SPACE, place=_place(event))
             value = self._node(next(self._events), inner, level + 1)
