@@ -61,7 +61,7 @@ class Draft:
 
     def queue(self, path: str, section: Section, renamed: str) -> Values:
         """Return the key `queue` of a socket or plug, if its queue has limits."""
-        found = section.section("queue")
+        found = section.section("queue", short="name")
         name = found.text("name")
         found.close({})
         if name and name != renamed:

@@ -109,8 +109,8 @@ def _note_container(draft: Draft, path: str, section: Section) -> None:
 def _add_socket(
     draft: Draft, processor: str, sockets: Values, name: str, section: Section, *, beat: bool
 ) -> None:
-    task = section.section("task")
-    function = task.section("function")
+    task = section.section("task", short="function")
+    function = task.section("function", short="name")
     short = fitting(name.rpartition(".")[2], sockets)
     path = f"processors.{processor}.sockets.{short}"
     draft.origins[path] = section.path

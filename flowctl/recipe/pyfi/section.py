@@ -61,9 +61,15 @@ class Section:
             return default
         return text in _TRUE if text else default
 
-    def section(self, key: str) -> Section:
-        """Return the mapping at a key; an empty one if there is none."""
-        return Section(self._take(key), self._inner(key), self._notes)
+    def section(self, key: str, *, short: str = "") -> Section:
+        """Return the mapping at a key; an empty one if there is none.
+
+        A text in its place is the value of its key `short`, if that is given.
+        """
+        node = self._take(key)
+        if short and isinstance(node, Scalar):
+            node = MappingNode(node.place, (KeyValue(short, node.place, node),), 3, 2)
+        return Section(node, self._inner(key), self._notes)
 
     def sections(self, key: str) -> Iterator[tuple[str, Section]]:
         """Yield the named mappings at a key."""

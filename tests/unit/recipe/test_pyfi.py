@@ -236,3 +236,11 @@ def test_a_description_is_not_a_recipe() -> None:
     (problem,) = raised.value.problems
     assert (problem.line, problem.column) == (1, 1)
     assert problem.remedy == "convert it: flowctl import flows/pyfi.yaml"
+
+
+@pytest.mark.parametrize("task", ["{function: do_work}", "do_work", "{function: {name: do_work}}"])
+def test_a_task_may_name_its_function_directly(task: str) -> None:
+    processor = f"{{module: jobs, sockets: {{entry: {{queue: q1, task: {task}}}}}}}"
+    agents = f"{{a1: {{processors: {{worker: {processor}}}}}}}"
+    text = f"network: {{name: old, nodes: {{one: {{hostname: one, agents: {agents}}}}}}}"
+    assert "entry: do_work" in convert(text, source="old.yaml").text
