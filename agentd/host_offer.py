@@ -77,7 +77,7 @@ def parse_gpus(text: str) -> tuple[Gpu, ...]:
     >>> parse_gpus("0, GPU-8f6e"), parse_gpus("none")
     ((Gpu(id='0', visible='0'), Gpu(id='GPU-8f6e', visible='GPU-8f6e')), ())
     """
-    words = [] if text == NO_GPUS else [word.strip() for word in text.split(",")]
+    words = [] if text.strip() == NO_GPUS else [word.strip() for word in text.split(",")]
     if not all(words) or len(set(words)) < len(words):
         raise ArgumentTypeError(f'invalid list "{text}", write indexes such as 0,1 or {NO_GPUS}')
     return tuple(Gpu(id=word, visible=word) for word in words)

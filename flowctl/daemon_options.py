@@ -36,7 +36,7 @@ def read_timeouts(group: type[T], environ: Mapping[str, str]) -> T:
     Raises:
         Misconfigured: a value is not a positive number.
     """
-    given = [variable.name for variable in variables(group) if environ.get(variable.name)]
+    given = [name for name, _, _ in variables(group) if environ.get(name, "").strip()]
     return group(
         **{name.removeprefix("FLOWCTL_").lower(): _seconds(name, environ) for name in given}
     )

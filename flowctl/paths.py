@@ -83,9 +83,9 @@ def expand(name: str) -> Path:
 
 def _find(name: str, environ: Mapping[str, str]) -> Path:
     inside, variable, fallback, below = _PLACES[name]
-    if alone := environ.get(f"FLOWCTL_{name.upper()}"):
+    if alone := environ.get(f"FLOWCTL_{name.upper()}", "").strip():
         return Path(alone).absolute()
-    if home := environ.get("FLOWCTL_HOME"):
+    if home := environ.get("FLOWCTL_HOME", "").strip():
         return Path(home).absolute() / inside
     # The XDG standard ignores relative paths; they would select another cluster in each folder.
     given = environ.get(variable, "")

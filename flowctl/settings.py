@@ -48,6 +48,8 @@ DEFAULTS = {
     "secret_keys": "",
 }
 """All settings with their defaults; empty `state` and `broker` mean SQLite files in `paths.data`."""
+_LISTS = frozenset({"adaptors", "allowed_sources", "allowed_users"})
+"""Settings whose items are separated by spaces or line ends."""
 
 _IN_QUERY = re.compile(r"(?i)([?&]\w*(?:password|secret|token|key)=)[^&#]*")
 _PASSWORD = re.compile(r"(://[^:/?#@]*:)[^/?#]*@")
@@ -144,7 +146,10 @@ def load(
     Raises:
         Misconfigured: a file cannot be read, or a value is invalid.
     """
-    environ = os.environ if environ is None else environ
+    environ = {
+        name: value.strip() if name.startswith("FLOWCTL_") else value  # such as the CR of Windows
+        for name, value in (os.environ if environ is None else environ).items()
+    }
     sources = _look(environ, overrides or {}, given)
     context, paths = sources.context, sources.paths
     values, origin = _gather(sources)
@@ -256,7 +261,8 @@ def _look(environ: Mapping[str, str], overrides: Mapping[str, str], given: str) 
         ("file", document.get("context"), str(own.config)),
     )
     chooser, name, chosen = next((choice for choice in choices if choice[1]), ("", "", "default"))
-    context = find(contexts_in(document, own.config), str(name), chosen)
+    name = _from_file("context", str(name).strip(), chosen)
+    context = find(contexts_in(document, own.config), name, chosen)
     home = Path(context.home) if context and context.home else None
     kept = {} if chooser == "line" else environ
     moved = find_paths({**kept, "FLOWCTL_HOME": str(home)}) if home else own
@@ -289,9 +295,10 @@ def _gather(sources: _Sources) -> tuple[dict[str, str], dict[str, str]]:
     values, origin = dict(DEFAULTS), dict.fromkeys(DEFAULTS, "default")
     for layer, place in sources.layers():
         for name, value in layer.items():
-            values[name], origin[name] = value, place
-    for name in ("state", "broker", "adaptors"):
-        values[name] = _from_file(name, values[name], origin[name])
+            values[name], origin[name] = value.strip(), place
+    for name in DEFAULTS:
+        if name != "secret_keys":  # it names a file in both forms
+            values[name] = _from_file(name, values[name], origin[name])
     origin["context"] = sources.chosen
     return values, origin
 
@@ -344,11 +351,13 @@ def _from_file(name: str, value: str, origin: str) -> str:
         secret = read_secret(path)
     except OSError as error:
         raise Misconfigured(f"{origin}: cannot read {path}: {error.strerror}") from error
-    if name in SERVERS and len(secret.splitlines()) != 1:  # empty would mean the embedded cluster
-        found = "several lines" if secret else "nothing"
+    # Empty would mean the default: the embedded cluster, all networks, all sources.
+    is_empty = not secret and name != "adaptors"
+    if is_empty or (name not in _LISTS and len(secret.splitlines()) > 1):
+        wanted = f"URL of the {SERVERS[name]}" if name in SERVERS else f"value of {name}"
         raise Misconfigured(
-            f"{origin}: {path} contains {found}",
-            remedy=f"write the URL of the {SERVERS[name]} to it",
+            f"{origin}: {path} contains {'nothing' if is_empty else 'several lines'}",
+            remedy=f"write the {wanted} to it",
         )
     return secret
 

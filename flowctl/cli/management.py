@@ -28,4 +28,4 @@ def management_address(management: str) -> str:
             "the URL of --management contains a password, which other users can see on a command line",
             remedy="set it as FLOWCTL_MANAGEMENT, or omit the password: that of the broker URL is used",
         )
-    return management
+    return management.strip()
