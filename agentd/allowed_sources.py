@@ -25,6 +25,7 @@ from flowctl.formatting import first_of
 from flowctl.model.container import full_name
 from flowctl.model.flow import ProcessorSpec, SourceKind
 from flowctl.model.placement import Assignment
+from flowctl.recipe.requirements import ARCHIVES, packages, relative_path
 from flowctl.settings import redact
 
 _SCHEMES = {"https": 443, "http": 80, "ssh": 22, "file": None}
@@ -34,7 +35,6 @@ _HOST = re.compile(r"[\w.-]+|\[[0-9a-f:.]+\]", re.ASCII)
 _UNCLEAR = re.compile(r"[\\ ]|%(?:2e|2f|5c|25|00)", re.IGNORECASE)
 """Characters that some programs replace, and encoded ones that separate folders."""
 _PACKAGE = re.compile(r"([A-Za-z0-9](?:[\w.-]*[A-Za-z0-9])?)\s*(?:\[[^\]]*\])?\s*(.*)", re.ASCII)
-_ARCHIVES = (".whl", ".zip", ".tar", ".tgz", ".gz", ".bz2", ".xz", ".tbz", ".txz", ".tlz", ".lzma")
 _NAMED = ("pypi", "command", "image")
 """The kinds of sources that have a name instead of an address."""
 _SEARCH_PATHS = (
@@ -121,7 +121,8 @@ def sources(spec: ProcessorSpec) -> Iterator[str]:
         program = source.command[0] if source.command else ""
         is_file = "/" in program
         yield str(Path(source.path or "/", program)) if is_file else f"command:{program}"
-    yield from (_requirement(line) for line in spec.requirements if not _is_comment(line))
+    texts = packages(spec.requirements)
+    yield from (_requirement(text) for text in texts if not (source.url and relative_path(text)))
     if spec.container.image:
         yield f"image:{full_name(spec.container.image)}"
         folders = (volume.partition(":")[0] for volume in spec.container.volumes)
@@ -132,20 +133,15 @@ def sources(spec: ProcessorSpec) -> Iterator[str]:
         yield from (place if place.startswith("/") else f"./{place}" for place in places if place)
 
 
-def _is_comment(line: str) -> bool:
-    return not line.strip() or line.strip().startswith("#")
-
-
-def _requirement(line: str) -> str:
+def _requirement(text: str) -> str:
     """Return `pypi:NAME` for a package of the index, else the address that the requirement names."""
-    text = re.sub(r"\s+#.*", "", line.strip())
     if "\\" in text or "${" in text:  # pip joins such lines, and inserts variables
         return text
     found = _PACKAGE.fullmatch(text)
     if found and found[2].startswith("@"):
         return found[2][1:].strip().partition(" ")[0]
     # Whatever contains a slash, or ends like an archive, may be a file for pip.
-    if found and "/" not in text and not found[1].lower().endswith(_ARCHIVES):
+    if found and "/" not in text and not found[1].lower().endswith(ARCHIVES):
         return f"pypi:{found[1]}"
     word = text.partition(" ")[0]
     return word if ":" in word else posixpath.join("/", word)  # relative to the folder of the build

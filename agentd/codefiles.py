@@ -13,7 +13,6 @@ from collections.abc import Iterator
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
-from urllib.parse import unquote, urlsplit
 
 import msgspec
 from msgspec import Struct
@@ -21,6 +20,7 @@ from msgspec import Struct
 from flowctl import decoding
 from flowctl.clock import SystemClock
 from flowctl.model.flow import ProcessorSpec, Source, SourceKind
+from flowctl.recipe.requirements import local_package, packages
 
 SUFFIXES = (
     ".py", ".pyc", ".so", ".sh", ".bash", ".js", ".cjs", ".mjs", ".ts", ".rb", ".pl", ".pm",
@@ -92,12 +92,12 @@ def read(source: Source) -> CodeFiles | None:
 def package_digest(requirement: str) -> str:
     """Return what changes when the local package that a requirement names was edited.
 
-    Empty where it names none: versions in an index do not change.
+    Empty where it names none: versions in an index and files of a commit do not change.
     """
-    url = requirement.partition("@")[2].strip().partition(" ")[0]
-    if not url.startswith("file:"):
+    local = local_package(requirement)
+    if local is None or not local.path.startswith("/"):
         return ""
-    path = unquote(urlsplit(url).path)
+    path = local.path
     named = (path, "pyproject.toml", "setup.cfg")
     folder = path if Path(path).is_dir() else ""
     found = read(Source(kind=SourceKind.COMMAND, command=named, path=folder))
@@ -106,7 +106,7 @@ def package_digest(requirement: str) -> str:
 
 def build_inputs(spec: ProcessorSpec) -> tuple[object, ...]:
     """Return a value that changes when local files read by a build are edited."""
-    return Path(spec.source.path).is_dir(), *map(package_digest, spec.requirements)
+    return Path(spec.source.path).is_dir(), *map(package_digest, packages(spec.requirements))
 
 
 def _named(command: tuple[str, ...], folder: str) -> dict[str, os.stat_result]:

@@ -2,7 +2,7 @@
 
 The name of an environment is a digest of its content, so a host builds equal ones once and
 deployments share them. A processor without requirements runs on the interpreter that ours is based
-on: it sees the standard library and none of our packages.
+on: it sees none of our packages, but those that the host has installed for that interpreter.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import os
 import platform
 import shutil
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
@@ -28,13 +28,14 @@ from agentd.files import write_atomically
 from agentd.git_urls import passwords
 from agentd.inputs import BuiltEnvironment
 from agentd.mirrors import NO_REDIRECTS, git_settings
-from agentd.sources import Code, fetch_code
+from agentd.sources import Code, fetch_code, locate_packages
 from agentd.worker.variables import secret_value
 from flowctl import decoding
 from flowctl.clock import Clock, SystemClock
 from flowctl.errors import BuildFailed
 from flowctl.model.flow import ProcessorSpec, SourceKind
 from flowctl.model.placement import Assignment
+from flowctl.recipe import requirements
 from flowctl.settings import Settings, load
 
 INSTALL_SECONDS = 1200.0
@@ -90,25 +91,15 @@ def log_path(spec: ProcessorSpec, settings: Settings) -> Path:
     return settings.paths.logs / "builds" / f"{_digest(declared)}.log"
 
 
-def check_requirements(lines: Sequence[str]) -> tuple[str, ...]:
+def check_requirements(spec: ProcessorSpec) -> tuple[str, ...]:
     """Return the requirements to install, without blank lines and comments.
 
     Raises:
-        BuildFailed: one of them is an installer option instead of a package.
+        BuildFailed: `flowctl plan` refuses them, too.
     """
-    wanted = []
-    for line in lines:
-        text = line.strip()
-        if not text or text.startswith("#"):
-            continue
-        options = [word for word in text.split() if word.startswith("-")]
-        if not text.isprintable() or any(not word.startswith("--hash=") for word in options):
-            raise BuildFailed(
-                f'requirements: "{ascii(text)[1:-1]}" is not a package',
-                remedy="name a package and its versions; of the options only --hash= is allowed",
-            )
-        wanted.append(text)
-    return tuple(wanted)
+    for problem in requirements.problems(spec.requirements, spec.source.kind):
+        raise BuildFailed(f"requirements: {problem}")
+    return requirements.packages(spec.requirements)
 
 
 def prune(
@@ -165,15 +156,12 @@ def unused_images(
 def _build(
     spec: ProcessorSpec, settings: Settings, log: BuildLog, clock: Clock
 ) -> BuiltEnvironment:
-    wanted, cache, allowed = (
-        check_requirements(spec.requirements),
-        settings.paths.cache,
-        settings.allowed_sources,
-    )
+    lines, cache, allowed = check_requirements(spec), settings.paths.cache, settings.allowed_sources
     code = fetch_code(spec.source, cache=cache, log=log, clock=clock, allowed=allowed)
+    wanted = locate_packages(lines, code, cache, log)
     python, venv = _base_python(), ""
     # Without local packages the keys equal those of earlier releases: existing builds stay valid.
-    local = tuple(filter(None, map(package_digest, wanted)))
+    local = tuple(filter(None, map(package_digest, lines)))
     made_of = (wanted, _platform(), *local)
     if wanted or not _is_clean():
         venv = _digest(msgspec.json.encode(made_of))
@@ -192,18 +180,19 @@ def _build_container(
 ) -> BuiltEnvironment:
     """Fetch the code and the image, and install the requirements for it."""
     spec, cache, allowed = assignment.processor.spec, settings.paths.cache, settings.allowed_sources
-    wanted = check_requirements(spec.requirements)
+    lines = check_requirements(spec)
     login, secret = "", spec.container.credentials
     if secret:
         login = secret_value(assignment, secret, str(settings.secret_keys))
         log.hide([login, login.partition(":")[2]])
     code = fetch_code(spec.source, cache=cache, log=log, clock=clock, allowed=allowed)
+    wanted = locate_packages(lines, code, cache, log)
     is_program = spec.source.kind is SourceKind.COMMAND
     python = interpreter.prepare(cache, log, clock) if is_program else ""
     image = images.prepare(
         spec.container, login, cache=cache, log=log, clock=clock, is_strict=bool(allowed), python=python
     )  # fmt: skip
-    made_of = (image.id, wanted, *filter(None, map(package_digest, wanted)))
+    made_of = (image.id, wanted, *filter(None, map(package_digest, lines)))
     packages = _digest(msgspec.json.encode(made_of)) if wanted else ""
     if wanted:
         install(cache / "venvs" / packages, wanted, image, spec.container, log, clock)
@@ -251,8 +240,10 @@ def _install(work: Path, wanted: tuple[str, ...], log: BuildLog, env: Mapping[st
         install = [uv, "pip", "install", "--compile-bytecode", "--no-progress", "--python", python]
         make += ["--python", _base_python()]
         # From its cache it would take the wheel of a local package as it was before an edit.
-        names = [line.partition("@")[0].strip() for line in wanted if package_digest(line)]
-        install += [f"--refresh-package={name.partition('[')[0]}" for name in names]
+        for local in filter(None, map(requirements.local_package, wanted)):
+            name = local.before.partition("@")[0].partition("[")[0].strip()
+            install.append(f"--refresh-package={name}" if name else "--refresh")
+        install = list(dict.fromkeys(install))
     else:
         make = [_base_python(), "-I", "-m", "venv", *([] if wanted else ["--without-pip"])]
         install = [python, "-I", "-m", "pip", "install", "--no-input", "--progress-bar=off"]

@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import posixpath
 import re
-from urllib.parse import SplitResult, unquote, urlsplit
+from urllib.parse import unquote, urlsplit
 
 from flowctl.errors import BuildFailed
+from flowctl.recipe.safe_arguments import git_ref_problem, git_url_problem
 from flowctl.settings import redact
 
-SCHEMES = ("https", "ssh", "file")
-
-_SCP = re.compile(r"[A-Za-z0-9_][\w.-]*@[A-Za-z0-9][\w.-]*:(?![-:])[\w.~/+-]+")
-_REF = re.compile(r"[A-Za-z0-9][\w./+@-]*")
+_USER = re.compile(r"(?<=://)([^/:@]*):[^/@\s\\]*@")
+"""The user of an address, with a password."""
 _PLACE = re.compile(r"(\w+://[^/]*/|[^/:]+:/?)(.*)")
 """The host of an address, and the path on it."""
 
@@ -23,24 +22,15 @@ def check_url(url: str) -> str:
     Raises:
         BuildFailed: it is not an https, ssh or file address, or it could be read as an option.
     """
-    hint = f"use an address that begins with {', '.join(f'{s}://' for s in SCHEMES)}"
-    refused = BuildFailed(f'git source: invalid address "{_shown(url)}"', remedy=hint)
-    if not url or url.startswith("-") or "::" in url or not url.isprintable() or "\\" in url:
-        raise refused
-    if " " in url:
-        raise refused
-    if url.startswith("/"):
-        return f"file://{url}"
-    if _SCP.fullmatch(url):
-        return url
-    try:
-        parts = urlsplit(url)
-        is_usable = parts.scheme in SCHEMES and _has_host(parts)
-    except ValueError:
-        is_usable = False
-    if not is_usable:
-        raise refused
-    return url
+    found = f"file://{url}" if url.startswith("/") else url
+    # Submodules may have these two forms, which recipes do not allow.
+    plain = _USER.sub(r"\1@", found, count=1).replace("file://localhost/", "file:///", 1)
+    if problem := git_url_problem(plain if found.isprintable() and "::" not in found else found):
+        raise BuildFailed(
+            f'git source: invalid address "{_shown(url)}": {problem}',
+            remedy="use an address that begins with https://, ssh:// or file://",
+        )
+    return found
 
 
 def check_ref(ref: str) -> str:
@@ -49,10 +39,8 @@ def check_ref(ref: str) -> str:
     Raises:
         BuildFailed: it could be read as an option, a range or a path.
     """
-    if ref and (not _REF.fullmatch(ref) or ".." in ref or "@{" in ref or ref.endswith("/")):
-        raise BuildFailed(
-            f'git source: invalid ref "{_shown(ref)}"', remedy="use a branch, a tag or a commit"
-        )
+    if ref and (problem := git_ref_problem(ref)):
+        raise BuildFailed(f'git source: invalid ref "{_shown(ref)}"', remedy=problem)
     return ref
 
 
@@ -105,15 +93,6 @@ def split_secret(url: str) -> tuple[str, str]:
         return url, ""
     parts = urlsplit(url)
     return parts._replace(netloc=parts.netloc.rpartition("@")[2]).geturl(), url
-
-
-def _has_host(parts: SplitResult) -> bool:
-    if parts.scheme == "file":
-        return parts.netloc in ("", "localhost") and parts.path.startswith("/")
-    host, user = parts.hostname or "", parts.username or ""
-    # If a password contains an unescaped /, the port is not a number.
-    is_whole = bool(host and parts.path and parts.port != 0)
-    return is_whole and not host.startswith("-") and not user.startswith("-")
 
 
 def _shown(text: str) -> str:

@@ -17,6 +17,7 @@ from agentd.submodules import check_out
 from flowctl.clock import Clock
 from flowctl.errors import BuildFailed
 from flowctl.model.flow import Source, SourceKind
+from flowctl.recipe.requirements import relative_path, starting_in
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +56,21 @@ def fetch_code(
     return Code(identity=f"path {source.path}", paths=(source.path,))
 
 
+def locate_packages(
+    lines: Sequence[str], code: Code, cache: Path, log: BuildLog
+) -> tuple[str, ...]:
+    """Return requirements with their relative paths in the checkout of the code.
+
+    Raises:
+        BuildFailed: the checkout has no such folder or file.
+    """
+    checkout = cache / "checkouts" / code.checkout
+    for path in filter(None, map(relative_path, lines)):
+        if not _inside(checkout, path, log).exists():
+            raise log.fail(f'requirements: the repository has no "{path}"')
+    return tuple(starting_in(str(checkout), line) for line in lines)
+
+
 def _from_git(
     source: Source, cache: Path, log: BuildLog, clock: Clock, allowed: Sequence[str]
 ) -> Code:
@@ -74,17 +90,17 @@ def _from_git(
             note = f"the repository is used without its submodules: {error}"
             log.write(note)
     root = _inside(checkout, source.path, log)
+    if not root.is_dir():
+        raise log.fail(f'the repository has no folder "{source.path}"')
     identity = f"git {checkout.name} {source.path}"
     return Code(identity, (str(root),), commit, checkout.name, mirror.folder.name, note)
 
 
 def _inside(checkout: Path, path: str, log: BuildLog) -> Path:
-    """Return a folder of the checkout; it may not be outside of it."""
+    """Return a path of the checkout; it may not be outside of it."""
     root = (checkout / path).resolve()
     if not root.is_relative_to(checkout.resolve()):
         raise log.fail(f'the path "{path}" is outside of the repository')
-    if not root.is_dir():
-        raise log.fail(f'the repository has no folder "{path}"')
     return root
 
 

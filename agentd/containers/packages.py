@@ -7,11 +7,9 @@ from __future__ import annotations
 
 import importlib.util
 import os
-import re
 import sysconfig
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from urllib.parse import unquote, urlsplit
 
 from msgspec import structs
 
@@ -22,6 +20,7 @@ from agentd.containers.interpreter import IN_IMAGE
 from flowctl.clock import Clock
 from flowctl.errors import BuildFailed
 from flowctl.model.container import Container
+from flowctl.recipe.requirements import local_package
 
 _INSTALL_SECONDS = 1200.0
 _PIP = """
@@ -94,10 +93,9 @@ def install(
 
 def _local(lines: Sequence[str]) -> Iterator[Path]:
     """Yield the folders of this host that contain required packages."""
-    for line in lines:
-        if found := re.search(r"@\s*(file:\S+)", line):
-            path = Path(unquote(urlsplit(found[1]).path))
-            yield path if path.is_dir() else path.parent
+    for local in filter(None, map(local_package, lines)):
+        path = Path(local.path)
+        yield path if path.is_dir() else path.parent
 
 
 def _bundled_pip() -> Path | None:

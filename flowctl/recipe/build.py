@@ -27,7 +27,7 @@ from flowctl.model.limits import Scale
 from flowctl.model.naming import plug_name
 from flowctl.model.nodes import SOURCELESS, ProcessorType
 from flowctl.model.schedule import Schedule
-from flowctl.recipe import canvases
+from flowctl.recipe import canvases, requirements
 from flowctl.recipe.diagnostics import Notes
 from flowctl.recipe.nodes import inline, needs_task, no_source, schemas
 from flowctl.recipe.scalars import AUTO
@@ -142,10 +142,14 @@ def _processor(name: str, values: Values, cpus: int, folder: str, notes: Notes) 
         _socket(bare, socket, entry, notes)
         for socket, entry in canvases.entries(type_, values).items()
     ]
+    # For a git source they start in its checkout, which only the build knows.
+    start = "" if bare.source.kind is SourceKind.GIT else folder
+    lines = filter(None, values.get("requirements", ()))
     return construct(
         ProcessorSpec,
         values,
         name=name,
+        requirements=tuple(requirements.starting_in(start, line) for line in lines),
         source=bare.source,
         cpus=cpus,
         canvas=canvases.expression_of(name, type_, values, notes),

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 
 from flowctl.model.container import Container
 from flowctl.model.flow import NetworkSpec, ProcessorSpec, SourceKind
+from flowctl.recipe import requirements
 from flowctl.recipe.diagnostics import Notes
 from flowctl.recipe.nodes import check_nodes, needs_task
 from flowctl.recipe.scalars import is_identifier
@@ -41,6 +42,8 @@ def _check_processor(processor: ProcessorSpec, notes: Notes) -> None:
     source = processor.source
     if source.kind is SourceKind.COMMAND and not (source.command and source.command[0].strip()):
         notes.add(f"{path}.source.command", "the command is empty")
+    for problem in requirements.problems(processor.requirements, source.kind):
+        notes.add(f"{path}.requirements", problem)
     _check_scale(path, processor, notes)
     _check_retry(path, processor, notes)
     _check_container(path, processor, notes)

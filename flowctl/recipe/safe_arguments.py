@@ -9,10 +9,12 @@ from __future__ import annotations
 import re
 from urllib.parse import urlsplit
 
+from flowctl.recipe.requirements import line_problem
+
 SCHEMES = ("https", "ssh", "file")
 _CONTROL = re.compile(r"[\x00-\x20\x7f-\x9f\u2028\u2029]")
-_SCP = re.compile(r"[A-Za-z0-9_][\w.-]*@[A-Za-z0-9][\w.-]*:(?!:)[^-:][^:]*")
-_REF = re.compile(r"[A-Za-z0-9][\w./-]*", re.ASCII)
+_SCP = re.compile(r"[A-Za-z0-9_][\w.-]*@[A-Za-z0-9][\w.-]*:(?![-:])[\w.~/+-]+")
+_REF = re.compile(r"[A-Za-z0-9][\w./+@-]*")
 _IMAGE = re.compile(
     r"(?:(?:[\w-]+(?:\.[\w-]+)*|\[[0-9A-Fa-f:]+\])(?::\d+)?/)?"
     r"[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*(?:/[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*)*"
@@ -22,7 +24,7 @@ _IMAGE = re.compile(
 _VOLUME = re.compile(r"(?P<source>[^:]+):(?P<target>/[^:]*)(?::(?P<options>[^:]+))?")
 _VOLUME_NAME = re.compile(r"[A-Za-z0-9][\w.-]*", re.ASCII)
 _VOLUME_OPTIONS = frozenset({"ro", "rw", "z", "Z"})
-_HOST = re.compile(r"[A-Za-z0-9\[][\w.:\]-]*", re.ASCII)
+_HOST = re.compile(r"\w[\w.:-]*")
 
 
 def git_url_problem(url: str) -> str:
@@ -33,8 +35,10 @@ def git_url_problem(url: str) -> str:
     >>> git_url_problem("ext::sh -c id")
     'a git URL must not contain blanks or control characters'
     """
-    if _CONTROL.search(url):
+    if " " in url or not url.isprintable():
         return "a git URL must not contain blanks or control characters"
+    if "\\" in url:
+        return "a git URL must not contain backslashes"
     if url.startswith("-"):
         return 'a git address does not begin with "-": git would take it for an option'
     if "::" in url:
@@ -51,9 +55,10 @@ def git_url_problem(url: str) -> str:
 def _address_problem(url: str) -> str:
     try:
         parts = urlsplit(url)
-        host, password = parts.hostname or "", parts.password
-    except ValueError as error:
-        return f"not an address: {error}"
+        host, port, password = parts.hostname or "", parts.port, parts.password
+    except ValueError:
+        # Its text would show a part of a password that contains a slash.
+        return "not an address: its host or port is invalid"
     if parts.scheme not in SCHEMES:
         return f'git over "{parts.scheme}" is not allowed, only https, ssh and file'
     if parts.scheme == "file":
@@ -62,8 +67,8 @@ def _address_problem(url: str) -> str:
             if not parts.netloc and parts.path.startswith("/")
             else "a file address has three slashes: file:///folder"
         )
-    if not _HOST.fullmatch(host):
-        return "the address names no host"
+    if not _HOST.fullmatch(host) or port == 0 or not parts.path:
+        return f"the address names no {'repository' if host and not parts.path else 'host'}"
     if (parts.username or "").startswith("-"):
         return 'the user in a git address does not begin with "-"'
     return (
@@ -76,19 +81,13 @@ def _address_problem(url: str) -> str:
 def git_ref_problem(ref: str) -> str:
     """Return the reason why a text is not a branch, tag or commit, or an empty text."""
     if not _REF.fullmatch(ref) or ".." in ref or ref.endswith((".lock", "/", ".")):
-        return (
-            "a git ref begins with a letter or digit and contains only letters, digits and . _ / -"
-        )
+        return "a git ref begins with a letter or digit and contains only letters, digits and . _ / + @ -"
     return ""
 
 
 def requirement_problem(text: str) -> str:
     """Return the reason why a line is not a requirement, or an empty text."""
-    if text.startswith("-"):
-        return "a requirement names a package; options for pip are not allowed"
-    if not text.strip() or any(ord(letter) < 32 or ord(letter) == 127 for letter in text):
-        return "a requirement is one line that names a package"
-    return ""
+    return line_problem(text) if text.strip() else "a requirement is one line that names a package"
 
 
 def image_problem(name: str) -> str:

@@ -24,6 +24,7 @@ from flowctl.model.placement import Assignment
 from flowctl.model.states import DeploymentStatus, Desired, ProcessorStatus
 from flowctl.settings import Settings, load
 from tests.inbox import PATIENCE
+from tests.repositories import Repository
 from tests.wheels import local_package, wheel
 
 pytestmark = pytest.mark.process
@@ -209,14 +210,29 @@ def test_an_edited_local_package_is_installed_again(settings: Settings, tmp_path
     ],
 )
 def test_options_among_the_requirements_are_refused(settings: Settings, line: str) -> None:
-    with pytest.raises(BuildFailed, match="is not a package") as caught:
+    with pytest.raises(
+        BuildFailed, match=r"requirements: a requirement .*names a package"
+    ) as caught:
         build(assignment(line), settings=settings)
     assert caught.value.log
 
 
-def test_hashes_are_allowed() -> None:
-    lines = ("a==1 --hash=sha256:00", " b>=2 ", "", "# no")
-    assert check_requirements(lines) == ("a==1 --hash=sha256:00", "b>=2")
+def test_hashes_are_allowed_and_comments_are_ignored() -> None:
+    spec = assignment(" a==1 --hash=sha256:00  # via -r base.in", "", "# no").processor.spec
+    assert check_requirements(spec) == ("a==1 --hash=sha256:00",)
+
+
+@pytest.mark.parametrize("line", ["./my libs/common", "tinypkg @ my libs/common"])
+def test_a_relative_requirement_starts_in_the_checkout(
+    settings: Settings, tmp_path: Path, line: str
+) -> None:
+    local_package(tmp_path / "repository/my libs/common", "ANSWER = 7")
+    source = Source(kind=SourceKind.GIT, url=Repository(tmp_path / "repository").url, module="m")
+    built = build(assignment(line, source=source), settings=settings)
+    command = [built.python, "-c", "import tinypkg; print(tinypkg.ANSWER)"]
+    assert subprocess.run(command, check=True, capture_output=True, text=True).stdout == "7\n"
+    with pytest.raises(BuildFailed, match=r'the repository has no "\./other"'):
+        build(assignment("./other", source=source), settings=settings)
 
 
 def test_a_source_that_is_not_there_is_a_failed_build(settings: Settings) -> None:
