@@ -74,8 +74,9 @@ _UNRECORDED = f"{BEGINNING} AND {_ATTEMPT}"
 OUTCOME = f"{_open_calls_take(_WITH_INPUT)} AND {_ATTEMPT}"
 """An outcome replaces the record of an open call; a late retry does not replace a later attempt."""
 
+FRESH_ATTEMPTS = 3
 FRESH_RETRY_DELAY = 1.0
-"""Seconds without single-statement commits after one that failed."""
+"""Seconds without single-statement commits after `FRESH_ATTEMPTS` in a row have failed."""
 MAX_ONE_STATEMENT = 1000
 """Maximum messages of a single-statement commit."""
 
@@ -88,6 +89,7 @@ class CommitRepository(Repository):
         self._clock = SystemClock()
         self._fresh_from = 0.0
         """When a single-statement commit may be tried again."""
+        self._fresh_failures = 0
 
     def commit(self, batch: Sequence[Finished], *, sent: Sequence[Outgoing] = ()) -> set[CallId]:
         """Record outcomes with their results, events and messages; return the calls that won.
@@ -119,6 +121,8 @@ class CommitRepository(Repository):
         outgoing += steps
         if len(items) < len(batch) or len(outgoing) + len(sent) > MAX_ONE_STATEMENT:
             return set()
+        if any(message.delay for _, message in outgoing):
+            return set()  # the procedure writes no timers
         ordered = [items[id_] for id_ in sorted(items)]
         rows = [self._row(outcome) for outcome in ordered]
         groups = (
@@ -130,11 +134,10 @@ class CommitRepository(Repository):
         )
         with representable():
             is_new = self.database.driver.record_fresh(self.database.cursor(), groups, canvas)
-        if is_new:
-            return set(items)
-        # The next commit would probably fail for the same reason.
-        self._fresh_from = self._clock.monotonic() + FRESH_RETRY_DELAY
-        return set()
+        self._fresh_failures = 0 if is_new else self._fresh_failures + 1
+        if self._fresh_failures >= FRESH_ATTEMPTS:  # the next would probably fail, too
+            self._fresh_from = self._clock.monotonic() + FRESH_RETRY_DELAY
+        return set(items) if is_new else set()
 
     @idempotent_writing
     def _commit_any(self, batch: Sequence[Finished], sent: Sequence[Outgoing]) -> set[CallId]:
@@ -148,6 +151,9 @@ class CommitRepository(Repository):
             forget(self.database, sent)
         recorded = {outcome.call.id: outcome for outcome in reversed(batch) if outcome.record}
         rows = {id_: self._row(recorded[id_]) for id_ in sorted(recorded)}
+        # If this batch is repeated, its timers may have fired meanwhile.
+        delaying = [id_ for id_, outcome in recorded.items() if _has_delay(outcome)]
+        timed = self._written_before(recorded, delaying)
         won = upsert(self.database, "call", _WITH_INPUT, list(rows.values()), OUTCOME)
         mine = won | self._written_before(recorded, recorded.keys() - won)
         kept = [
@@ -159,7 +165,13 @@ class CommitRepository(Repository):
         told = [outcome for outcome in kept if outcome.call.id in won]
         write_events(self.database, self._told(told, [rows[e.call.id] for e in told]))
         loose = [outcome for outcome in batch if not outcome.record]
-        if outgoing := [(e.call.id, out) for e in (*kept, *loose) for out in e.outgoing]:
+        outgoing = [
+            (outcome.call.id, message)
+            for outcome in (*kept, *loose)
+            for message in outcome.outgoing
+            if not (message.delay and outcome.call.id in timed)
+        ]
+        if outgoing:
             put(self.database, outgoing)
         self._release(kept, loose)
         return told, {CallId(id_) for id_ in mine}
@@ -239,6 +251,10 @@ class CommitRepository(Repository):
         known = {id_ for (id_,) in select(self.database, [CallRow.id], mine, is_open)}
         rows = {call.id: call_row(self.database, call) for call in calls if call.id in known}
         upsert(self.database, "call", COLUMNS, [rows[id_] for id_ in sorted(rows)], _UNRECORDED)
+
+
+def _has_delay(outcome: Finished) -> bool:
+    return bool(outcome.outgoing) and any(message.delay for message in outcome.outgoing)
 
 
 def _results(items: Iterable[Finished]) -> Rows:
