@@ -18,6 +18,7 @@ from contextlib import suppress
 from pathlib import Path
 
 import msgspec
+from msgspec.structs import replace
 
 from agentd.allowed_sources import check_assignment
 from agentd.builds import BuildLog, build_lock, is_locked, run, staging_folder, unfinished_builds
@@ -69,6 +70,9 @@ def build(
     spec = assignment.processor.spec
     log = BuildLog(log_path(spec, settings), passwords(spec.source.url))
     log.begin(f"{assignment.processor.network}/{spec.name}", clock)
+    if assignment.commit:
+        spec = replace(spec, source=replace(spec.source, commit=assignment.commit))
+        assignment = replace(assignment, processor=replace(assignment.processor, spec=spec))
     try:
         check_assignment(assignment, settings.allowed_sources)
         if spec.container.image:

@@ -19,12 +19,12 @@ from agentd.builds import BuildLog, build_lock, build_once, run, staging_folder
 from agentd.git_urls import split_secret
 from flowctl.clock import Clock
 from flowctl.errors import BuildFailed
+from flowctl.model.source import is_commit, remote_ref
 
 FETCH_SECONDS = 600.0
 LOCAL_SECONDS = 120.0
 
 _SHA = re.compile(r"[0-9a-f]{40}")
-_SHORT = re.compile(r"[0-9a-f]{7,40}")
 _FLAGS = (
     "-c", "protocol.ext.allow=never",
     "-c", "protocol.file.allow=user",
@@ -140,11 +140,10 @@ class Mirror:
         return {name: sha for sha, _, name in pairs if _SHA.fullmatch(sha)}
 
     def _fetch(self, ref: str, listed: dict[str, str]) -> str:
-        wanted = [f"refs/tags/{ref}", f"refs/heads/{ref}", ref] if ref else ["HEAD"]
-        name = next((name for name in wanted if name in listed), "")
-        if name and not (_SHORT.fullmatch(ref) and name.startswith("refs/heads/")):
+        name = remote_ref(ref, listed)
+        if name and not (is_commit(ref) and name.startswith("refs/heads/")):
             return self._fetch_ref(name)
-        if _SHORT.fullmatch(ref) and (commit := self._fetch_commit(ref)):
+        if is_commit(ref) and (commit := self._fetch_commit(ref)):
             return commit
         if name:
             return self._fetch_ref(name)
@@ -176,7 +175,7 @@ class Mirror:
     def _known(self, ref: str) -> str:
         """Return the commit that `ref` named at its last fetch."""
         names = [f"refs/tags/{ref}", f"refs/heads/{ref}"] if ref else ["HEAD"]
-        places = [*map(_saved_ref, names), *([ref] if _SHORT.fullmatch(ref) else [])]
+        places = [*map(_saved_ref, names), *([ref] if is_commit(ref) else [])]
         return next(filter(None, map(self._commit, places)), "")
 
     def _commit(self, name: str) -> str:

@@ -74,7 +74,7 @@ def locate_packages(
 def _from_git(
     source: Source, cache: Path, log: BuildLog, clock: Clock, allowed: Sequence[str]
 ) -> Code:
-    url, ref = check_url(source.url), check_ref(source.ref)
+    url, ref = check_url(source.url), check_ref(source.commit or source.ref)
     opened = mirrors.open_mirror(url, cache=cache, log=log, clock=clock, allowed=allowed)
     with opened as mirror:
         commit, note = mirror.resolve(ref)

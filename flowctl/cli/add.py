@@ -24,6 +24,7 @@ from flowctl.cli.options import (
     with_given,
 )
 from flowctl.cli.output import say, show_done
+from flowctl.cli.recipe import warn
 from flowctl.cli.session import Session, read_code, session_of
 from flowctl.errors import Conflict, InvalidInput
 from flowctl.model.canvas import CanvasKeys
@@ -305,6 +306,7 @@ def _apply(
     planned = network_edits.carry_out(
         control, network_edits.edit(control, network, change, may_create=True)
     )
+    warn(session, [planned])
     if planned.changes.new:
         say(session.flags, f"network {network} created")
     _tell(session, kind, name, {"network": network})

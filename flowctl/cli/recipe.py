@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import Annotated
 
@@ -18,9 +19,7 @@ from flowctl.cli.session import Session, read_stdin, session_of
 from flowctl.cli.streams import tell
 from flowctl.clock import within
 from flowctl.errors import InvalidInput
-from flowctl.formatting import first_of, plural
-from flowctl.recipe.change_text import summary
-from flowctl.services import health, outdated_copies, recipes, versions
+from flowctl.services import applying, health, recipes, versions
 from flowctl.services.control import Control
 from flowctl.services.object_names import the_network
 from flowctl.services.recipes import Plan
@@ -63,8 +62,8 @@ def plan(
     session = session_of(ctx)
     found = _read(place, file)
     with session.control() as control:
-        planned = _plan_all(session, control, found)
-        plans = [recipes.with_affected(control, item) for item in planned]
+        plans = [recipes.with_affected(control, item) for item in applying.plan(control, found)]
+    warn(session, plans)
     show_plans(session, plans)
     if out:
         save(out, recipes.save(plans))
@@ -112,7 +111,8 @@ def diff(
             plans = [versions.compare(control, place, version)]
             names = place, plans[0].recipe.source if version else "current"
         else:
-            plans = _plan_all(session, control, found)
+            plans = applying.plan(control, found)
+            warn(session, plans)
             names = "current", "recipe"
     if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
         emit("".join(diff_text(item.changes, *names) for item in plans))
@@ -147,7 +147,7 @@ def apply(
         raise InvalidInput("give a recipe or --plan, not both")
     found = [] if plan_file else _read(place, file)
     with session.control() as control:
-        plans = _plans(session, control, plan_file, found)
+        plans = _saved_plans(control, plan_file) if plan_file else applying.plan(control, found)
         confirm(session, control, plans, "Apply?", yes=yes)
         carry_out(session, control.commenting(comment), plans, wait=wait, limit=limit)
 
@@ -155,7 +155,8 @@ def apply(
 def confirm(
     session: Session, control: Control, plans: Sequence[Plan], question: str, *, yes: bool
 ) -> None:
-    """On a terminal, show the changes and ask for confirmation unless `yes` is set."""
+    """Print warnings; on a terminal, show the changes and ask for confirmation unless `yes` is set."""
+    warn(session, plans)
     changing = [item for item in plans if item.changes.changes or item.changes.new]
     if changing and not yes and session.flags.asks and _is_terminal():
         tell("".join(_text(recipes.with_affected(control, item)) for item in changing))
@@ -174,78 +175,37 @@ def carry_out(
     """Apply plans and report the results; `action` is its name in the change log."""
     with within(limit or None):
         since = health.before(control) if wait else health.NOTHING_BEFORE
-        for item in recipes.by_dependency(plans):
-            _apply(session, control, item, action)
+        applying.carry_out(control, plans, action, partial(_show_applied, session))
         if wait:
             _await_networks(session, control, plans, since, limit)
 
 
-def _plan_all(session: Session, control: Control, found: Sequence[recipes.Recipe]) -> list[Plan]:
-    if any(processor.network for recipe in found for processor in recipe.spec.processors):
-        from flowctl.services import embedded_recipes
-
-        embedded_recipes.check(control, found)
-    return [_with_code(session, control, recipes.plan(control, recipe)) for recipe in found]
-
-
-def _with_code(session: Session, control: Control, planned: Plan) -> Plan:
-    planned, edited = recipes.compare_code(control, planned)
-    for warning in (*recipes.warnings(planned.recipe.spec), *edited.warnings()):
-        say(session.flags, f"warning: {warning}")
-    return planned
+def warn(session: Session, plans: Sequence[Plan]) -> None:
+    """Print the warnings of plans."""
+    for item in plans:
+        for warning in item.warnings:
+            say(session.flags, f"warning: {warning}")
 
 
-def _plans(
-    session: Session, control: Control, plan_file: str, found: Sequence[recipes.Recipe]
-) -> list[Plan]:
-    if not plan_file:
-        return _plan_all(session, control, found)
+def _saved_plans(control: Control, file: str) -> list[Plan]:
     try:
-        content = Path(plan_file).read_bytes()
+        content = Path(file).read_bytes()
     except OSError as error:
-        raise InvalidInput(f"cannot read {plan_file}: {error.strerror}") from error
-    return [
-        _with_code(session, control, saved) for saved in recipes.reload(control, content, plan_file)
-    ]
+        raise InvalidInput(f"cannot read {file}: {error.strerror}") from error
+    return applying.reload(control, content, file)
 
 
-def _apply(session: Session, control: Control, item: Plan, action: str) -> None:
-    name = item.changes.network
-    if item.changes.is_empty and not item.changes.new:
-        recipes.keep_comments(control, item.recipe.spec)
-        is_renewed = outdated_copies.renew(control, name)
-        done = "copies of other networks updated" if is_renewed else "nothing to change"
-        said = f"network {name}: {done}"
-    else:
-        recipes.apply(control, item, action)
-        said = f"network {name} applied: {summary(item.changes, applied=True)}"
-    for queue, count in item.waiting.items():
-        say(
-            session.flags,
-            f"{plural(count, 'message')} left in {queue}: flowctl queue move {queue} OTHER",
-        )
-    _tell_missing_secrets(session, control, item)
-    for change in item.changes.changes:
-        if change.edited:
-            say(
-                session.flags,
-                f"changed on disk since {change.name} loaded it: {first_of(change.edited)}",
-            )
+def _show_applied(session: Session, applied: applying.Applied) -> None:
+    item = applied.plan
+    for note in applied.notes:
+        say(session.flags, note)
     if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
-        say(session.flags, said)
+        say(session.flags, applied.sentence)
     elif session.flags.output is OutputFormat.NAME:
-        emit(f"network/{name}\n")
+        emit(f"network/{item.changes.network}\n")
     else:
         document = plan_document(item.changes, item.waiting, item.revision)
         show_object("applied", document, session.flags)
-
-
-def _tell_missing_secrets(session: Session, control: Control, item: Plan) -> None:
-    if any(spec.network or spec.secrets() for spec in item.recipe.spec.processors):
-        from flowctl.services import secret_values  # loads `cryptography`
-
-        for secret in secret_values.missing(control, item.changes.network):
-            say(session.flags, f"secret {secret} has no value: flowctl secret set {secret}")
 
 
 def _await_networks(

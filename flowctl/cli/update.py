@@ -25,6 +25,7 @@ from flowctl.cli.options import (
 )
 from flowctl.cli.output import say, show_done
 from flowctl.cli.parameters import Wait
+from flowctl.cli.recipe import warn
 from flowctl.cli.session import Session, read_code, session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.canvas import CanvasKeys
@@ -198,6 +199,7 @@ def _carry_out(
     session: Session, control: Control, planned: Plan, kind: str, name: str, *, force: bool = False
 ) -> None:
     network_edits.carry_out(control, planned, force=force)
+    warn(session, [planned])
     document = plan_document(planned.changes, planned.waiting, planned.revision)
     said = (
         "nothing to change" if planned.changes.is_empty else summary(planned.changes, applied=True)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterable, Mapping
 from os import PathLike
 from types import MappingProxyType, TracebackType
@@ -17,8 +18,7 @@ from flowctl.clock import within
 from flowctl.errors import InvalidInput
 from flowctl.model.flow import NetworkSpec
 from flowctl.model.ids import CallId
-from flowctl.services import canvases, health, processors, recipes, sockets
-from flowctl.services.control import Control
+from flowctl.services import applying, canvases, health, processors, recipes, sockets
 from flowctl.services.recipes import Recipe
 from flowctl.services.results import RecordedCall
 from flowctl.settings import load
@@ -134,14 +134,14 @@ class Flow:
 
         A recipe is a file, a folder of them, a `NetworkSpec`, or a class with the decorators of
         `flowctl.authoring`. With `wait` it returns when all processors are ready. `flowctl versions`
-        shows the `comment`.
+        shows the `comment`. Warnings go to the logger `flowctl`.
 
         Raises:
             RecipeError: the recipe is invalid. Nothing was changed.
             InvalidInput: the recipe is for another network than this flow.
             Conflict: another user changed the network at the same time.
             TimedOut: with `wait`, the processors were not ready in time.
-            Refused: with `wait`, a processor cannot start; the message has the reason.
+            Refused: the code does not exist or, with `wait`, a processor cannot start; the message has the reason.
         """
         control = self._session.control.commenting(comment)
         found = _read(recipe)
@@ -150,12 +150,19 @@ class Flow:
         timeout = timeout_seconds(timeout)
         with within(timeout or None):
             since = health.before(control) if wait else health.NOTHING_BEFORE
-            changed = [_apply(control, parsed) for parsed in found]
-            self._session.forget()
+            plans = applying.plan(control, found)
+            for planned in plans:
+                _warn(planned.warnings)
+            try:
+                is_changed = applying.carry_out(
+                    control, plans, on_applied=lambda done: _warn(done.notes)
+                )
+            finally:
+                self._session.forget()
             if wait:
                 for parsed in found:
                     health.await_network(control, parsed.spec.name, since=since, timeout=timeout)
-        return any(changed)
+        return is_changed
 
     @staticmethod
     def run_local(
@@ -221,9 +228,6 @@ def _read(recipe: str | PathLike[str] | NetworkSpec | type) -> list[Recipe]:
     return recipes.read(str(recipe))
 
 
-def _apply(control: Control, recipe: Recipe) -> bool:
-    planned, _ = recipes.compare_code(control, recipes.plan(control, recipe))
-    if planned.changes.is_empty and not planned.changes.new:
-        return False
-    recipes.apply(control, planned)
-    return True
+def _warn(sentences: Iterable[str]) -> None:
+    for sentence in sentences:
+        logging.getLogger("flowctl").warning("%s", sentence)

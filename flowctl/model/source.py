@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+from collections.abc import Container
 from enum import StrEnum
 
 from msgspec import Struct
@@ -26,9 +28,26 @@ class Source(Struct, frozen=True, kw_only=True):
     """git: an https, ssh or file address."""
     ref: str = ""
     """git: branch, tag or commit; if empty, the default branch."""
+    commit: str = ""
+    """git: the commit to run, which `ref` named when it was applied; if empty, agents resolve `ref`."""
     path: str = ""
     """path: absolute folder to add to the import path. git: folder inside the checkout."""
     code: str = ""
     """code: source code of the module."""
     command: tuple[str, ...] = ()
     """command: program and arguments; reads and writes one JSON line per call, in the folder `path`."""
+
+
+def is_commit(ref: str) -> bool:
+    """Return whether a git ref may be the ID of a commit, or its beginning."""
+    return bool(re.fullmatch(r"[0-9a-f]{7,40}", ref))
+
+
+def remote_ref(ref: str, listed: Container[str]) -> str:
+    """Return the full name of a ref among those of a repository, or an empty text; tags come first.
+
+    >>> remote_ref("v2", {"refs/heads/v2", "refs/tags/v2"}), remote_ref("", {"HEAD"})
+    ('refs/tags/v2', 'HEAD')
+    """
+    names = [f"refs/tags/{ref}", f"refs/heads/{ref}", ref] if ref else ["HEAD"]
+    return next((name for name in names if name in listed), "")

@@ -222,6 +222,7 @@ def _source(spec: ProcessorSpec) -> Mapping[str, Any]:
     values = {
         "git": source.url,
         "ref": source.ref,
+        "commit": source.commit,
         "command": line if is_plain else _FlowList(source.command),
         "path": source.path,
         "module": "" if is_default else source.module,

@@ -22,6 +22,7 @@ from flowctl.recipe.check import check
 from flowctl.recipe.diagnostics import Notes
 from flowctl.recipe.document import KeyValue, Listing, MappingNode, Node, Position, Scalar, resolve
 from flowctl.recipe.embedding import Networks, expanded
+from flowctl.recipe.read import plain_value
 from flowctl.recipe.read import read as read_by
 from flowctl.recipe.schema import RECIPE
 from flowctl.recipe.tasks import Read
@@ -103,6 +104,18 @@ def build_checked(
     if networks and not notes.problems:
         expanded(built.spec, networks, notes, plug_paths=built.plug_paths)
     return in_order(built.spec)
+
+
+def resumed_sockets(text: str) -> frozenset[str]:
+    """Return the sockets that have `paused: false` in a valid recipe."""
+    node = read_tree(text, Notes()) if "paused" in text else None
+    processors = plain_value(node).get("processors") if node else None
+    return frozenset(
+        f"{processor}.{name}"
+        for processor, values in (processors or {}).items()
+        for name, socket in (values.get("sockets") or {}).items()
+        if isinstance(socket, dict) and socket.get("paused") is False
+    )
 
 
 def is_for_pyfi(node: Node) -> bool:

@@ -339,6 +339,7 @@ MOMENT = Plain("a moment such as 2027-01-31T06:00:00Z", _moment)
 WEB = Plain("an address that begins with https:// or http://", _web)
 URL = Plain("a git address", _guarded(safe_arguments.git_url_problem))
 REF = Plain("a branch, tag or commit", _guarded(safe_arguments.git_ref_problem))
+COMMIT = _name(r"[0-9a-f]{40}", "the ID of a commit: 40 hexadecimal digits")
 REQUIREMENT = Plain(
     "a requirement such as httpx>=0.27", _guarded(safe_arguments.requirement_problem)
 )

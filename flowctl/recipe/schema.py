@@ -25,6 +25,12 @@ GIT = Record(
     (
         Key("git", scalars.URL, "URL of the repository: https, ssh, file or user@host:path.", True),
         Key("ref", scalars.REF, "Branch, tag or commit.", default="the default branch"),
+        Key(
+            "commit",
+            scalars.COMMIT,
+            "Commit to run.",
+            default="the latest of ref when it is applied",
+        ),
         Key("path", scalars.INNER_PATH, "Folder of the repository that contains the code."),
         _MODULE,
     ),

@@ -23,12 +23,20 @@ from flowctl.model.naming import nearest, plug_name
 from flowctl.services import recipes
 from flowctl.services.control import Control
 from flowctl.services.networks import waiting_text
+from flowctl.services.planned_code import Origin
 
 Edit = Callable[[NetworkSpec], NetworkSpec]
 T = TypeVar("T", ProcessorSpec, SocketSpec, DeploymentSpec)
 
 
-def edit(control: Control, network: str, change: Edit, *, may_create: bool = False) -> recipes.Plan:
+def edit(
+    control: Control,
+    network: str,
+    change: Edit,
+    *,
+    may_create: bool = False,
+    origin: Origin = Origin.EDIT,
+) -> recipes.Plan:
     """Plan an edit of a network and validate the result.
 
     Raises:
@@ -44,7 +52,7 @@ def edit(control: Control, network: str, change: Edit, *, may_create: bool = Fal
     present = since[0] or NetworkSpec(name=network)
     target = validated(present, change(present))
     # Compared with the network that was edited, so that the plan does not revert changes of others.
-    return recipes.plan(control, recipes.Recipe(spec=target, source=""), since)
+    return recipes.plan(control, recipes.Recipe(spec=target, source=""), since, origin=origin)
 
 
 def validated(present: NetworkSpec, target: NetworkSpec) -> NetworkSpec:

@@ -14,6 +14,7 @@ from flowctl.model.journal import Entry
 from flowctl.model.states import Desired, may_request
 from flowctl.services import change_log
 from flowctl.services.control import Control
+from flowctl.services.latest_commits import restart_with_latest
 
 _WANTED = {
     "start": Desired.RUNNING,
@@ -92,20 +93,20 @@ def restart(control: Control, network: str) -> Requested:
         NotFound: there is no such network.
         Refused: it has no processors.
     """
-    found = _members(control, network)
+    found, command = _members(control, network), f"flowctl restart network {network}"
 
     def work() -> tuple[list[Processor], Entry | None]:
         done = [control.store.flows.restart(network, item.name) for item in found]
         if control.author is None:
             return done, None
-        made = change_log.entry_of(
-            control, "restart", f"flowctl restart network {network}", network
-        )
+        made = change_log.entry_of(control, "restart", command, network)
         objects = tuple(f"processor/{item.name}" for item in done)
         result = f"new workers for {plural(len(done), 'processor')}"
         return done, replace(made, objects=objects, result=result)
 
-    return Requested(control.store.journal.keep(work), [])
+    return Requested(
+        restart_with_latest(control, found, command, lambda: control.store.journal.keep(work)), []
+    )
 
 
 def _members(control: Control, network: str) -> list[Processor]:

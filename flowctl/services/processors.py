@@ -15,6 +15,7 @@ from flowctl.model.states import Desired, may_request
 from flowctl.recipe.diff import Changes, diff
 from flowctl.services import change_log
 from flowctl.services.control import Control
+from flowctl.services.latest_commits import restart_with_latest
 from flowctl.services.object_names import scope, split
 
 T = TypeVar("T")
@@ -104,15 +105,13 @@ def restart(control: Control, address: str) -> Processor:
             control.store.flows.restart(found.network, copy.name)
         return control.store.flows.restart(found.network, found.name)
 
-    return change_log.on_network(
-        control,
-        found.network,
-        "restart",
-        f"flowctl restart {found.network}/{found.name}",
-        act,
-        changes=(),
-        restarted=found.name,
-    )
+    def logged() -> Processor:
+        return change_log.on_network(
+            control, found.network, "restart", command, act, changes=(), restarted=found.name
+        )
+
+    command = f"flowctl restart {found.network}/{found.name}"
+    return restart_with_latest(control, [found], command, logged)
 
 
 def scale(control: Control, address: str, amount: str) -> Processor:

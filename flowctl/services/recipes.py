@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
-from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
@@ -16,7 +14,6 @@ import msgspec
 from flowctl import decoding, texts
 from flowctl.errors import (
     Conflict,
-    Denied,
     InvalidInput,
     NotFound,
     NotText,
@@ -25,15 +22,15 @@ from flowctl.errors import (
     TooLarge,
 )
 from flowctl.model.access import Right
-from flowctl.model.flow import Network, NetworkSpec, PlugSpec, ProcessorSpec
+from flowctl.model.flow import Network, NetworkSpec, PlugSpec
 from flowctl.model.summaries import AffectedWork
-from flowctl.recipe.diff import Changes, diff, with_edited
+from flowctl.recipe.diff import Changes, diff
 from flowctl.recipe.renames import renames as renames_in
-from flowctl.services import affected, change_log, edited_files, renames
+from flowctl.services import affected, change_log, operating_state, renames
 from flowctl.services.control import Control
-from flowctl.services.edited_files import Edited
 from flowctl.services.host_limits import usable_cpus
 from flowctl.services.pinned_containers import check_engines
+from flowctl.services.planned_code import Origin, PlannedCode
 
 if TYPE_CHECKING:
     from flowctl.recipe.pyfi.convert import Converted
@@ -56,6 +53,8 @@ class Recipe(msgspec.Struct, frozen=True, kw_only=True):
     source: str
     text: str = ""
     """The text, for the lines of problems, if it uses other networks as processors."""
+    resumed: frozenset[str] = frozenset()
+    """The sockets for which it has `paused: false`, which a spec cannot distinguish from no such key."""
 
 
 class Plan(msgspec.Struct, frozen=True, kw_only=True):
@@ -69,6 +68,8 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     """Number of messages in each queue that loses its consumer; they stay there."""
     affected: tuple[AffectedWork, ...] = ()
     """The work of changed processors, if `with_affected` counted it."""
+    warnings: tuple[str, ...] = ()
+    """What is valid, but may not be what the user expects."""
 
 
 class Saved(msgspec.Struct, frozen=True, kw_only=True):
@@ -138,7 +139,7 @@ def parsed(text: str, source: str, folder: Path) -> Recipe:
     Raises:
         RecipeError: it is invalid.
     """
-    from flowctl.recipe.parse import parse
+    from flowctl.recipe.parse import parse, resumed_sockets
 
     cpus = usable_cpus()
     spec = parse(text, source=source, folder=str(folder), read=source_text, auto_cpus=cpus)
@@ -147,7 +148,9 @@ def parsed(text: str, source: str, folder: Path) -> Recipe:
 
         spec = with_comments(spec, text)
     uses_networks = any(processor.network for processor in spec.processors)
-    return Recipe(spec=spec, source=source, text=text if uses_networks else "")
+    return Recipe(
+        spec=spec, source=source, text=text if uses_networks else "", resumed=resumed_sockets(text)
+    )
 
 
 def from_values(values: object, source: str) -> Recipe:
@@ -208,18 +211,29 @@ def plan(
     recipe: Recipe,
     since: Present | None = None,
     names: Mapping[str, str] = MappingProxyType({}),
+    *,
+    origin: Origin = Origin.EDIT,
 ) -> Plan:
     """Compare a recipe with the network of its name, or with that network as it was in `since`.
 
-    `names` are the new names of processors, which `since` has already.
+    `names` are the new names of processors, which `since` has already. The recipe of the plan has the
+    commits of its git sources and, unless it is an edit, the present state of operation.
+
+    Raises:
+        Refused: the code of a processor does not exist.
     """
     found, revision = since or _present(control, recipe.spec.name)
-    changes = msgspec.structs.replace(diff(found, recipe.spec), names=dict(names))
+    code = PlannedCode(origin, source_text, is_only_host=not control.settings.shared)
+    spec, notes = code.fix(recipe.spec, found), list[str]()
+    if found and origin is not Origin.EDIT:
+        spec, notes = operating_state.keep(control, spec, found, recipe.resumed)
+    changes = msgspec.structs.replace(diff(found, spec), names=dict(names))
     return Plan(
-        recipe=recipe,
+        recipe=msgspec.structs.replace(recipe, spec=spec),
         revision=revision,
         changes=changes,
-        waiting=affected.left_behind(control, changes, recipe.spec),
+        waiting=affected.left_behind(control, changes, spec),
+        warnings=(*code.warnings, *notes),
     )
 
 
@@ -233,16 +247,6 @@ def warnings(spec: NetworkSpec) -> list[str]:
     from flowctl.recipe.arguments import unfed, unfed_text
 
     return [unfed_text(socket, missing) for socket, missing in unfed(spec, source_text).items()]
-
-
-def compare_code(control: Control, planned: Plan) -> tuple[Plan, Edited]:
-    """Add to a plan which code files were edited since executors loaded them."""
-    spec = planned.recipe.spec
-    if planned.revision is None:
-        return planned, Edited()
-    found = edited_files.ask(control, spec.name, spec.processors)
-    changes = with_edited(planned.changes, spec, found.files)
-    return msgspec.structs.replace(planned, changes=changes), found
 
 
 def present(control: Control, name: str) -> tuple[NetworkSpec, int]:
@@ -298,44 +302,6 @@ def check(control: Control, planned: Plan) -> None:
     check_engines(control, planned.recipe.spec)
 
 
-def by_dependency(plans: Sequence[Plan]) -> list[Plan]:
-    """Return plans in an order in which each network finds the sockets and networks that it needs.
-
-    There is none if two networks need each other; these come last.
-    """
-    # A new plug needs the other network first; a network can only lose a socket after its plugs.
-    before: dict[str, set[str]] = {plan.changes.network: set() for plan in plans}
-    for plan in plans:
-        name = plan.changes.network
-        for change in (*plan.changes.of("plug"), *plan.changes.of("processor")):
-            old, new = (_other_networks(spec) for spec in (change.before, change.after))
-            before[name] |= (new - old) & before.keys()
-            for other in (old - new) & before.keys():
-                before[other].add(name)
-    sorter, found = TopologicalSorter(before), list[str]()
-    with suppress(CycleError):
-        sorter.prepare()
-    while ready := sorter.get_ready():
-        found += ready
-        sorter.done(*ready)
-    places = {name: place for place, name in enumerate(found)}
-    return sorted(plans, key=lambda plan: places.get(plan.changes.network, len(places)))
-
-
-def _other_networks(spec: object) -> set[str]:
-    if isinstance(spec, ProcessorSpec):
-        return {spec.network} - {""}
-    ends = (spec.source, spec.target) if isinstance(spec, PlugSpec) else ()
-    return {end.partition("/")[0] for end in ends if "/" in end}
-
-
-def keep_comments(control: Control, spec: NetworkSpec) -> None:
-    """Store the comments of a recipe that changes nothing, if the user may change the network."""
-    with suppress(Denied):
-        control.may_write(Right.DEVELOP, spec.name)
-        control.store.flows.comment(spec.name, spec.comments)
-
-
 def check_links(control: Control, changes: Changes) -> None:
     """Check the rights in other networks: to send to their sockets, and to take results from them."""
     for change in changes.of("plug"):
@@ -369,7 +335,8 @@ def reload(control: Control, content: bytes, source: str = "FILE") -> list[Plan]
     plans = []
     for old in saved:
         spec = validate(old.recipe.spec, source=source)
-        fresh = plan(control, Recipe(spec=spec, source=old.recipe.source))
+        recipe = Recipe(spec=spec, source=old.recipe.source, resumed=old.recipe.resumed)
+        fresh = plan(control, recipe, origin=Origin.VERSION)
         if fresh.revision != old.revision:
             raise Conflict(
                 f"network {old.recipe.spec.name} changed since the plan was made",

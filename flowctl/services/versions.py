@@ -19,9 +19,10 @@ from flowctl.errors import InvalidInput, NotFound, Refused
 from flowctl.model.flow import NetworkSpec
 from flowctl.model.journal import RECIPE_KINDS, Difference, Entry
 from flowctl.recipe.diff import Changes, diff, differences, revert
-from flowctl.services import network_edits, recipes
+from flowctl.services import applying, network_edits
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope, split, the_network
+from flowctl.services.planned_code import Origin
 from flowctl.services.recipes import Plan, Recipe
 
 _ROWS = 500
@@ -206,14 +207,15 @@ def plan(control: Control, text: str) -> Plan:
     change: network_edits.Edit = lambda _present: target  # noqa: E731
     if place.processor:
         change = network_edits.with_processor_restored(target.processors[0])
-    return network_edits.edit(control, place.network, change, may_create=not place.processor)
+    return network_edits.edit(
+        control, place.network, change, may_create=not place.processor, origin=Origin.VERSION
+    )
 
 
 def restore(control: Control, text: str) -> Plan:
     """Make a version of a network or processor the present one, and return what changed."""
     planned = plan(control, text)
-    if not planned.changes.is_empty or planned.changes.new:
-        recipes.apply(commenting(control, text), planned, "restore")
+    applying.carry_out(commenting(control, text), [planned], "restore")
     return planned
 
 

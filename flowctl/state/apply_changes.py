@@ -96,7 +96,7 @@ def _add_processor(database: Database, network: str, spec: ProcessorSpec) -> Non
         "spec": structs.replace(spec, sockets=()),
         "generation": 1,
         "restarts": 0,
-        "requested_status": Desired.RUNNING if spec.enabled else Desired.STOPPED,
+        "requested_status": _first_request(database, network, spec),
         "status": ProcessorStatus.READY if spec.enabled else ProcessorStatus.STOPPED,
         "error": "",
         "deployed_cpus": 0,
@@ -104,6 +104,17 @@ def _add_processor(database: Database, network: str, spec: ProcessorSpec) -> Non
         "closed": False,
     }
     insert(database, ProcessorRow, [row])
+
+
+def _first_request(database: Database, network: str, spec: ProcessorSpec) -> Desired:
+    """Return the requested status of a new processor; a copy is paused or stopped with its user."""
+    if not spec.enabled:
+        return Desired.STOPPED
+    if spec.original is None:
+        return Desired.RUNNING
+    user = exactly(ProcessorRow, network=network, name=spec.original.user)
+    rows = select(database, [ProcessorRow.requested_status], *user)
+    return Desired(rows[0][0]) if rows else Desired.RUNNING
 
 
 def _update_processor(database: Database, network: str, change: Change) -> None:
@@ -199,8 +210,9 @@ def _agent(database: Database, network: str, change: Change) -> None:
     if change.after is not None:
         row = {"network": network, "name": change.name, "spec": change.after}
         insert(database, AgentSpecRow, [row])
-    if change.action == "add" or "enabled" in change.fields:
-        spec = cast("AgentSpec", change.after)
+    spec = cast("AgentSpec", change.after)
+    # An agent that is drained or stopped stays so when a recipe begins to list it.
+    if (change.action == "add" and not spec.enabled) or "enabled" in change.fields:
         wanted = Desired.RUNNING if spec.enabled else Desired.PAUSED
         agent_requests.request(database, spec.name, wanted)
 

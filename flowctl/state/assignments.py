@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from itertools import groupby
 
 from flowctl.model.fleet import Deployment
-from flowctl.model.flow import Plug, Processor, Socket
+from flowctl.model.flow import Plug, Processor, Socket, SourceKind
 from flowctl.model.gather_paths import gathering
 from flowctl.model.naming import leaves_network, target_place
 from flowctl.model.placement import Assignment
@@ -56,6 +56,7 @@ def _of_network(
     shares, doomed = _shares(database, network, names), _pids_to_kill(database, network)
     known = {processor.name: processor for processor in processors}
     secrets = _secrets(database, network, processors)
+    commits = _running_commits(database, network, processors)
     made = []
     for deployment in deployments:
         own = {socket.name for socket in sockets if socket.processor == deployment.processor}
@@ -84,6 +85,7 @@ def _of_network(
                 ),
                 workers=max(1, shares[deployment.processor]),
                 doomed=doomed.get(deployment.name, 0),
+                commit=commits.get(deployment.processor, ""),
             )
         )
     return made
@@ -127,6 +129,29 @@ def _gathering(database: Database, network: str) -> frozenset[str]:
         return frozenset()
     every = flow_queries.plugs(database, PlugRow.network == network)
     return gathering([plug.spec for plug in every])
+
+
+def _running_commits(
+    database: Database, network: str, processors: Sequence[Processor]
+) -> dict[str, str]:
+    """Return the commits that workers run of the git sources whose plan could not fix one."""
+    versions = {
+        processor.name: [processor.generation, processor.restarts]
+        for processor in processors
+        if processor.spec.source.kind is SourceKind.GIT and not processor.spec.source.commit
+    }
+    if not versions:
+        return {}
+    fields = (
+        WorkerRow.processor,
+        WorkerRow.commit,
+        WorkerRow.generation,
+        WorkerRow.requested_restarts,
+    )
+    rows = select(database, fields, WorkerRow.network == network, WorkerRow.commit != "")
+    return {
+        name: commit.split()[0] for name, commit, *version in rows if versions.get(name) == version
+    }
 
 
 def _pids_to_kill(database: Database, network: str) -> dict[str, int]:

@@ -202,6 +202,9 @@ def test_code_comes_from_git_with_its_requirements(cluster: Cluster, tmp_path: P
         assert worker.commit == git(repository, "rev-parse", "HEAD")
         (repository / "shop.py").write_text("def version(_=None): return 2\n")
         commit(repository, "v2")
+        for verb in ("stop", "start"):
+            net.say(verb, "a", "--wait", "--timeout", "120s")
+        assert net.say("call", "a.version") == '[1,"tinypkg"]\n'
         net.say("restart", "a", "--wait", "--timeout", "120s")
         assert net.say("call", "a.version") == "2\n"
         broken = {"a": {**recipe["a"], "source": {**source, "ref": "nowhere"}}}

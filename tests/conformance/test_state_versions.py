@@ -111,7 +111,7 @@ def test_autoscaling_is_not_part_of_a_version(control: Control, store: Store) ->
     assert [cpus(control, f"shop@{number}") for number in (1, 2, 3)] == [1, 1, 8]
     for number in (2, 1):
         versions.restore(control, f"shop@{number}")
-        assert processors.find(control, "parse").spec.cpus == 1
+        assert processors.find(control, "parse").spec.cpus == 3, "the load, within the bounds"
 
 
 def test_changes_by_earlier_releases_are_complete(control: Control, store: Store) -> None:

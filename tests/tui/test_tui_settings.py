@@ -105,7 +105,7 @@ def test_a_source_is_replaced_once_it_is_complete(home: Home) -> None:
         await select(shown, "source")
         await shown.press("enter")
         await shown.until_says("Settings of processor mail > source")
-        await fill(shown, git="https://git.example.org/shop.git")
+        await fill(shown, git="file:///srv/git/shop.git")
         await shown.until_says('not in the draft yet: source: "module" is missing')
         assert "draft: no changes" in shown.text
         await fill(shown, ref="v2", path="src", module="shop.mail")

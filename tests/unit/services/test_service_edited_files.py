@@ -19,7 +19,7 @@ from flowctl.model.log_requests import Ask
 from flowctl.model.placement import Create
 from flowctl.model.reports import WorkerBeat
 from flowctl.model.states import DeploymentStatus, WorkerStatus
-from flowctl.services import edited_files, recipes, remote_logs
+from flowctl.services import applying, edited_files, recipes, remote_logs
 from flowctl.services.control import Control, open_control
 from flowctl.services.logs import Filter
 from tests import stores
@@ -86,9 +86,9 @@ def spec(control: Control, tmp_path: Path) -> NetworkSpec:
     return found
 
 
-def plan(control: Control, spec: NetworkSpec) -> tuple[recipes.Plan, edited_files.Edited]:
+def plan(control: Control, spec: NetworkSpec) -> recipes.Plan:
     recipe = recipes.Recipe(spec=control.store.flows.spec(spec.name), source="")
-    return recipes.compare_code(control, recipes.plan(control, recipe))
+    return applying.plan(control, [recipe])[0]
 
 
 def test_an_edit_on_one_host_is_a_change_that_replaces_executors(
@@ -96,9 +96,9 @@ def test_an_edit_on_one_host_is_a_change_that_replaces_executors(
 ) -> None:
     first, second = (Host(control, tmp_path, name, "a = 1") for name in ("h1", "h2"))
     with first.answers(), second.answers():
-        assert plan(control, spec)[0].changes.is_empty
+        assert plan(control, spec).changes.is_empty
         second.module.write_text("a = 2")
-        planned, _ = plan(control, spec)
+        planned = plan(control, spec)
     (change,) = planned.changes.changes
     assert (change.name, change.restarts, change.edited) == ("store", True, (str(second.module),))
     before = control.store.flows.processor("store", "shop").generation
@@ -126,9 +126,9 @@ def test_a_silent_agent_is_named_and_does_not_hold_the_plan_up(
 ) -> None:
     Host(control, tmp_path, "h1", "a = 1")
     monkeypatch.setattr(edited_files, "PATIENCE", 0.1)
-    planned, found = plan(control, spec)
+    planned = plan(control, spec)
     assert planned.changes.is_empty
-    assert list(found.warnings()) == ["h1 did not report whether code files were edited"]
+    assert "h1 did not report whether code files were edited" in planned.warnings
     assert control.store.log_requests.live(control.clock.now()) == []
 
 

@@ -14,6 +14,7 @@ from flowctl.model.embedding import EntrySocket, with_totals
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus, Desired
 from flowctl.services import (
+    applying,
     calls,
     change_log,
     embedded,
@@ -202,8 +203,7 @@ def test_a_folder_is_applied_in_the_order_that_networks_need(control: Control) -
     bank = f"network: bank\nprocessors: {{vault: {CODE % 'take: f'}}}\n"
     store = "network: attic\nprocessors: {bank: {network: bank}}\n"
     found = [recipes.parsed(text, "", Path()) for text in (store, bank)]
-    embedded_recipes.check(control, found)
-    plans = recipes.by_dependency([recipes.plan(control, recipe) for recipe in found])
+    plans = applying.by_dependency(applying.plan(control, found))
     assert [plan.changes.network for plan in plans] == ["bank", "attic"]
 
 

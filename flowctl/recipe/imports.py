@@ -1,0 +1,66 @@
+"""Find the packages that Python code imports, from its text."""
+
+from __future__ import annotations
+
+import ast
+import sys
+import warnings
+from collections.abc import Callable, Iterator
+
+_PROVIDED = sys.stdlib_module_names | {"flowctl", "__main__"}
+_MOST_MODULES = 200
+
+
+def foreign_packages(
+    module: str, read: Callable[[str], str | None], is_own: Callable[[str], bool]
+) -> list[str]:
+    """Return the imported packages that are neither part of the code nor of the standard library.
+
+    `read` returns the text of a module of the code, and `is_own` whether the code has a top-level name.
+
+    >>> code = {"shop": "import json, price", "price": "from httpx import get"}
+    >>> foreign_packages("shop", code.get, code.__contains__)
+    ['httpx']
+    """
+    pending, seen, found = [module], set[str](), set[str]()
+    while pending and len(seen) < _MOST_MODULES:
+        name = pending.pop()
+        top = name.partition(".")[0]
+        if name in seen or (top in _PROVIDED and name != module):
+            continue
+        if not is_own(top):
+            found.add(top)
+            continue
+        seen.add(name)
+        pending += _imported(read(name) or "", name)
+        pending.append(name.rpartition(".")[0] or name)
+    return sorted(found)
+
+
+def _imported(text: str, module: str) -> list[str]:
+    try:
+        with warnings.catch_warnings(action="ignore"):
+            return list(_imported_by(ast.parse(text), module))
+    except (SyntaxError, ValueError, RecursionError, MemoryError):
+        return []
+
+
+def _imported_by(node: ast.AST, module: str) -> Iterator[str]:
+    """Yield the names that may be modules, except those that only type checkers import."""
+    if isinstance(node, ast.Import):
+        yield from (alias.name for alias in node.names)
+    elif isinstance(node, ast.ImportFrom):
+        # In the file of a package, a relative import starts one level deeper.
+        parts = module.split(".")
+        starts = (
+            [parts[: -node.level], parts[: len(parts) + 1 - node.level]] if node.level else [[]]
+        )
+        for start in starts:
+            if (start or not node.level) and (
+                base := ".".join(filter(None, [*start, node.module]))
+            ):
+                yield from (base, *(f"{base}.{alias.name}" for alias in node.names))
+    elif not (isinstance(node, ast.If) and ast.unparse(node.test).endswith("TYPE_CHECKING")):
+        for child in ast.iter_child_nodes(node):
+            if not isinstance(child, ast.expr):
+                yield from _imported_by(child, module)
