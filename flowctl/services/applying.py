@@ -15,7 +15,7 @@ from flowctl.model.access import Right
 from flowctl.model.flow import NetworkSpec, PlugSpec, ProcessorSpec
 from flowctl.recipe.change_text import summary
 from flowctl.recipe.diff import with_edited
-from flowctl.services import edited_files, outdated_copies, recipes
+from flowctl.services import connections, edited_files, outdated_copies, recipes
 from flowctl.services.control import Control
 from flowctl.services.planned_code import Origin
 from flowctl.services.recipes import Plan, Recipe
@@ -42,12 +42,24 @@ def plan(control: Control, found: Sequence[Recipe]) -> list[Plan]:
         from flowctl.services import embedded_recipes
 
         embedded_recipes.check(control, found)
-    return [_review(control, recipes.plan(control, item, origin=Origin.RECIPE)) for item in found]
+    return _review_all(
+        control, [recipes.plan(control, item, origin=Origin.RECIPE) for item in found]
+    )
 
 
 def reload(control: Control, content: bytes, source: str) -> list[Plan]:
     """Return the plans that the file `source` contains; see `recipes.reload`."""
-    return [_review(control, saved) for saved in recipes.reload(control, content, source)]
+    return _review_all(control, recipes.reload(control, content, source))
+
+
+def _review_all(control: Control, plans: Sequence[Plan]) -> list[Plan]:
+    """Review plans; the last one also gets the warnings about all of them together."""
+    found = [_review(control, planned) for planned in plans]
+    shared = connections.warnings(control, [planned.recipe.spec for planned in plans])
+    return [
+        *found[:-1],
+        *(replace(last, warnings=(*last.warnings, *shared)) for last in found[-1:]),
+    ]
 
 
 def _review(control: Control, planned: Plan) -> Plan:
