@@ -6,9 +6,13 @@ It imports nothing from this folder: processes started by multiprocessing load i
 from __future__ import annotations
 
 import importlib.machinery
+import os
 import types
 from collections.abc import Iterable
 from typing import Any, NamedTuple
+
+_FLOWCTL = os.path.abspath(os.path.join(__file__, "..", "..", "..", "flowctl"))
+"""The folder that contains `portable`; in a container, `runtime` and `portable` are in /run/flowctl."""
 
 
 class Route(NamedTuple):
@@ -23,7 +27,9 @@ class Unmarked(types.ModuleType):
 
     @classmethod
     def find_spec(cls, name: str, *_: Any) -> Any:
-        """Return a spec for the two names; this is the last finder that Python asks."""
+        """Return a spec for the two names, or for `flowctl.portable`; Python asks this finder last."""
+        if name == "flowctl.portable":
+            return importlib.machinery.PathFinder.find_spec(name, [_FLOWCTL])
         spec = importlib.machinery.ModuleSpec(name, cls, is_package=True)  # type: ignore[arg-type]
         return spec if name in {"flowctl", "flowctl.authoring"} else None
 

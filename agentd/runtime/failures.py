@@ -10,6 +10,7 @@ from .values import Fault
 
 _MESSAGE = 8192
 _TRACEBACK = 64 << 10
+_LONGEST_WAIT = 86400.0
 GAP = "\n...\n"
 """Replaces the middle of a text that is too long."""
 _FOLDER = os.path.dirname(os.path.abspath(__file__)) + os.sep
@@ -59,4 +60,14 @@ def failure_of(error: BaseException) -> dict[str, Any]:
         "classes": [f"{cls.__module__}.{cls.__qualname__}" for cls in kind.__mro__[:-1]],
         "message": explain(error),
         "traceback": trace(error),
+        "retry_after": _retry_after(error),
     }
+
+
+def _retry_after(error: BaseException) -> float:
+    """Return the seconds that an exception requests before the next attempt."""
+    try:
+        seconds = float(error.retry_after)  # type: ignore[attr-defined]
+    except Exception:
+        return 0.0
+    return min(seconds, _LONGEST_WAIT) if seconds > 0 else 0.0

@@ -129,6 +129,7 @@ def _failed(item: ActiveCall, head: dict[str, Any], clock: Clock) -> CallEnd:
     )
     outcome = _ended(item, failure, clock, duration=float(head.get("duration") or 0.0))
     outcome.classes = tuple(map(str, head.get("classes") or ()))
+    outcome.retry_after = float(head.get("retry_after") or 0.0)
     return outcome
 
 

@@ -66,6 +66,8 @@ class CallEnd(msgspec.Struct):
     printed: str = ""
     gathers: tuple[Gather, ...] | None = None
     """The scatters that the outputs still belong to; None: those of the message."""
+    retry_after: float = 0.0
+    """Minimum seconds before the next attempt, as requested by the exception."""
 
 
 @dataclass(frozen=True)
@@ -112,7 +114,7 @@ def settle(
     delay = next_attempt(route.processor, message, outcome.failure, outcome.classes, jitter)
     if delay is None:
         return _failed(route, message, outcome, received_at)
-    return _retrying(route, message, outcome, received_at, delay)
+    return _retrying(route, message, outcome, received_at, max(delay, outcome.retry_after))
 
 
 def _too_large(outgoing: Sequence[Outgoing]) -> Failure | None:

@@ -193,14 +193,14 @@ def _write_yaml(pages: Iterable[Table], _flags: Flags) -> Iterator[None]:
 
 
 def _write_csv(pages: Iterable[Table], flags: Flags) -> Iterator[None]:
-    from flowctl.views import spreadsheet
+    from flowctl.portable import tables
 
     keys: list[str] = []
     for page in pages:
         if not keys:
-            keys = spreadsheet.keys_of(page.items) or known(page)
-            emit_csv(spreadsheet.header(keys) * flags.headers)
-        emit_csv(spreadsheet.rows(page.items, keys))
+            keys = tables.keys_of(page.items) or known(page)
+            emit_csv(tables.header(keys) * flags.headers)
+        emit_csv(tables.rows(page.items, keys))
         yield
 
 
@@ -245,11 +245,11 @@ def show_object(kind: str, values: Document, flags: Flags) -> None:
 
 def show_rows(values: Iterable[Any], flags: Flags) -> None:
     """Write values as CSV: the keys of objects are columns, other values are in the column `value`."""
-    from flowctl.views import spreadsheet
+    from flowctl.portable import tables
 
     rows = [value if isinstance(value, dict) else {"value": value} for value in values]
-    if keys := spreadsheet.keys_of(rows):
-        emit_csv(spreadsheet.header(keys) * flags.headers + spreadsheet.rows(rows, keys))
+    if keys := tables.keys_of(rows):
+        emit_csv(tables.header(keys) * flags.headers + tables.rows(rows, keys))
 
 
 def show_items(kind: str, items: Sequence[Document], flags: Flags) -> None:
