@@ -76,7 +76,7 @@ def needs_new_executors(before: Assignment, after: Assignment, identity: Identit
 def _build_inputs(spec: ProcessorSpec) -> tuple[object, ...]:
     """Return the values that determine the environment of a processor."""
     source = spec.source
-    return spec.requirements, spec.container, source.kind, source.url, source.ref
+    return spec.requirements, spec.container, source.kind, source.url, source.ref, source.commit
 
 
 def scratch_of(identity: Identity) -> Path:

@@ -319,7 +319,10 @@ def plan_update(control: Control, address: str, *, overwrite: bool = False) -> P
     new = _part(entry, whence, present.spec)
     if not overwrite:
         old = _part(find(control, f"{whence.entry}@{whence.version}"), whence, present.spec)
-        new = _merged(present.spec, old, new)
+        # The commit that the plan gave a git source is no change by a user.
+        source = replace(present.spec.source, commit=old.source.commit)
+        is_same = source == old.source != new.source
+        new = _merged(replace(present.spec, source=source) if is_same else present.spec, old, new)
     new = replace(new, library=str(replace(whence, version=entry.version)))
     change = network_edits.with_processor_changed(present.spec, new)
     return network_edits.edit(control, present.network, change)

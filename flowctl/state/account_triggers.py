@@ -134,7 +134,11 @@ $$;
 
 -- The specification of a processor without its concurrency.
 CREATE OR REPLACE FUNCTION flowctl_unscaled(spec jsonb) RETURNS jsonb
-LANGUAGE sql IMMUTABLE AS $$ SELECT ('@defaults'::jsonb || spec) - 'cpus' $$;
+LANGUAGE sql IMMUTABLE AS $$
+    SELECT ('@defaults'::jsonb || spec) - 'cpus'
+        -- Earlier releases stored sources without this key.
+        || jsonb_build_object('source', '{"commit": ""}' || (spec -> 'source'))
+$$;
 
 CREATE OR REPLACE FUNCTION flowctl_check_call() RETURNS trigger
 LANGUAGE plpgsql SET search_path = @schema, pg_temp AS $$

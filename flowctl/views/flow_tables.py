@@ -69,7 +69,8 @@ def source_text(source: Source) -> str:
     match source.kind:
         case SourceKind.GIT:
             ref = f"@{source.ref}" if source.ref else ""
-            return f"git {source.url}{ref} {source.module}"
+            commit = f" (commit {source.commit[:12]})" if source.commit else ""
+            return f"git {source.url}{ref} {source.module}{commit}"
         case SourceKind.PATH:
             return f"path {source.path} {source.module}"
         case SourceKind.CODE:
