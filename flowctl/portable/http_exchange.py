@@ -15,7 +15,7 @@ from contextlib import suppress
 from email.errors import MissingHeaderBodySeparatorDefect
 from email.message import Message
 from typing import Any, NamedTuple
-from urllib.parse import SplitResult, quote, unquote_to_bytes, urlsplit
+from urllib.parse import SplitResult, quote, unquote, urlsplit
 from urllib.request import getproxies, proxy_bypass
 
 LARGEST = 64 << 20
@@ -108,7 +108,7 @@ def _route(
     """Return a connection that is not open yet, the target of the request, and its credentials."""
     target = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
     target = quote(target, safe="%/:=&?~+!$,;'@()*[]")
-    headers = _basic("Authorization", parts)
+    headers = _login("Authorization", parts)
     host = str(parts.hostname).encode("idna").decode()
     port = parts.port or _PORTS[parts.scheme]
     proxy = getproxies().get(parts.scheme, "")
@@ -119,21 +119,27 @@ def _route(
     if parts.scheme == "https":
         secure = http.client.HTTPSConnection(*peer, timeout=timeout, context=tls)
         if via:
-            secure.set_tunnel(host, port, _basic("Proxy-Authorization", via))
+            secure.set_tunnel(host, port, _login("Proxy-Authorization", via))
         return secure, target, headers
     if via:
         target = origin(parts.geturl()).replace(str(parts.hostname), host) + target
-        headers.update(_basic("Proxy-Authorization", via))
+        headers.update(_login("Proxy-Authorization", via))
         if via.scheme == "https":
             return http.client.HTTPSConnection(*peer, timeout=timeout), target, headers
     return http.client.HTTPConnection(*peer, timeout=timeout), target, headers
 
 
-def _basic(header: str, parts: SplitResult) -> dict[str, str]:
+def basic(user: str, password: str) -> str:
+    """Return the value of Authorization for Basic authentication."""
+    login = f"{user}:{password}".encode(errors="surrogateescape")
+    return f"Basic {base64.b64encode(login).decode()}"
+
+
+def _login(header: str, parts: SplitResult) -> dict[str, str]:
     if parts.username is None:
         return {}
-    login = unquote_to_bytes(f"{parts.username}:{parts.password or ''}")
-    return {header: f"Basic {base64.b64encode(login).decode()}"}
+    words = (parts.username, parts.password or "")
+    return {header: basic(*(unquote(word, errors="surrogateescape") for word in words))}
 
 
 def _fields(

@@ -212,13 +212,15 @@ def _title(records: Sequence[_Record], name: str) -> int:
     if len(set(names)) < 2 or _NUMBER.fullmatch(names[0]):
         return 0
     is_table = bool(body) and all(len(record.cells) > 1 for record in body)
-    if header.line > above[-1].last_line + 1:
-        return len(above) if is_table or not body or len(body) >= len(above) else 0
+    is_evident = is_table and _is_evident(above[0].cells[0], header, body)
+    if len(above) > max(len(body), 1) and not is_evident:
+        return 0
+    # Spreadsheets fill up the row of a title with separators.
+    if header.line > above[-1].last_line + 1 or len(above[0].cells) > 1:
+        return len(above)
     if not is_table:
         return 0
-    if len(above[0].cells) > 1:  # spreadsheets fill up the row of a title
-        return len(above)
-    if any(map(_NUMBER.fullmatch, names)) or not _is_evident(above[0].cells[0], header, body):
+    if not is_evident or any(map(_NUMBER.fullmatch, names)):
         raise _Malformed(
             name,
             header.line,

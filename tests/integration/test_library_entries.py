@@ -85,7 +85,7 @@ def test_values_of_postgres(postgres: dict[str, Any]) -> None:
         "date '2024-02-29'": "2024-02-29",
         "date 'infinity'": "infinity",
         "time '24:00'": "24:00:00",
-        "timestamp '2024-01-02 03:04:05.6'": "2024-01-02T03:04:05.6",
+        "timestamp '2024-01-02 03:04:05.6'": "2024-01-02T03:04:05.600000",
         "ARRAY[timestamptz '2024-01-02 03:04Z']": ["2024-01-02T04:04:00+01:00"],
         "interval '1 month 2 days'": "1 mon 2 days",
         "'\\x00ff'::bytea": "AP8=",

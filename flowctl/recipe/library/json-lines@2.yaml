@@ -24,7 +24,10 @@ processors:
                     try:
                         value = json_values.parse(line.lstrip(charsets.MARK).rstrip("\r\n"))
                     except json.JSONDecodeError as error:
-                        raise ValueError(f"{path}:{number}: {error.msg} (column {error.colno})") from None
+                        raise ValueError(
+                            f"{path}:{number}: {error.msg} in column {error.colno}; "
+                            f"expected one JSON value per line, got {line.strip()!r:.100}"
+                        ) from None
                     except ValueError as error:
                         raise ValueError(f"{path}:{number}: {error}") from None
                     yield value

@@ -58,10 +58,11 @@ processors:
 
         def _timestamp(text: str) -> str:
             """Return a timestamp in ISO 8601; `infinity` and years BC remain as they are."""
-            found = re.fullmatch(r"(\S+) ([\d:.]+)([-+]\d\d)?(:[\d:]+)?", text)
+            found = re.fullmatch(r"(\S+) ([\d:]+)(\.\d+)?([-+]\d\d)?(:[\d:]+)?", text)
             if not found:
                 return text
-            return f"{found[1]}T{found[2]}" + (found[3] + (found[4] or ":00") if found[3] else "")
+            day, time, fraction, hours, minutes = found.groups("")
+            return f"{day}T{time}{fraction and fraction.ljust(7, '0')}{hours}{hours and (minutes or ':00')}"
 
 
         _TYPES = (

@@ -91,6 +91,7 @@ def test_the_encoding_is_that_of_the_mark_or_the_declared_one(encoding: str, cha
         ('a,b\n"1\n2",3\n' + "4,5\n" * 200 + "6,7,8\n", "204: the row has 3 cells"),
         ("full name\nLopez, Ana\nSmith, Ben\nLee, Cy\n", "2: the row has 2 cells"),
         ("name\nAna\nLopez, Ana\nBen\nCy\n", "3: the row has 2 cells"),
+        ("name\nAna\nBen\n\nLopez, Ana\n", "5: the row has 2 cells"),
         ("name,tags\nAna,a;b\nLee, Cy,c;d\nBen,e;f\n", "3: the row has 3 cells"),
         ('id,name\n1,"Ana\n2,Ben\n', "2: invalid CSV"),
         ('id;name\n1;"Big" Ben\n', "2: invalid CSV"),
