@@ -1,9 +1,8 @@
 """Names and arguments of queues in RabbitMQ, delays, and translation of its errors. Pure.
 
-Every queue is a durable quorum queue, reached through the default exchange. Delayed messages wait
-in one queue per delay level (`flowctl.delay.<ms>ms`) and then pass `flowctl.due`, to which every
-queue is bound under its own name. If the target was deleted meanwhile, they go to `flowctl.lost`,
-so that they never block the messages behind them.
+Every queue is a durable quorum queue, reached through the default exchange. Messages that earlier releases
+delayed wait in one queue per delay level (`flowctl.delay.<ms>ms`) and then pass `flowctl.due`, to which every
+queue is bound under its own name. If the target was deleted meanwhile, they go to `flowctl.lost`.
 
 The default exchange reaches every queue. So the accounts of people publish to the exchanges
 `flowctl.network.NAME`, to which only the queues of that network are bound. Topic permissions would not be
@@ -86,16 +85,6 @@ def earlier_arguments(spec: QueueSpec) -> dict[str, Any]:
     if not (spec.max_length or spec.dead_letter):
         arguments.pop(OVERFLOW, None)
     return arguments
-
-
-def level_arguments(level: int) -> dict[str, Any]:
-    """Return the arguments of the queue for a delay of `level` milliseconds."""
-    return _SAFE_DEAD_LETTERS | {
-        "x-queue-type": "quorum",
-        "x-delivery-limit": _DELIVERY_LIMIT,
-        "x-message-ttl": level,
-        "x-dead-letter-exchange": DUE,
-    }
 
 
 def network_exchange(queue: str) -> str:
