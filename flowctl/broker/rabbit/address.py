@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import ssl
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qsl, urlencode
 
@@ -41,14 +43,28 @@ def is_by_network(url: str) -> bool:
     return _BY_NETWORK in parse_qsl(url.partition("?")[2])
 
 
-def tls_files(url: str) -> tuple[bool | str, tuple[str, str] | None]:
-    """Return how clients of HTTP verify this server (True, False or a file), and their certificate and key."""
-    options = parse_qsl(url.partition("?")[2])
-    tls = {_TLS[option]: value for option, value in options if option in _TLS}
+def tls_files(url: str) -> tuple[bool, tuple[str, str] | None]:
+    """Return whether this server is verified, and the certificate and the key of its clients."""
+    tls = _tls_options(url)
     own = (tls["certificate"], tls.get("key", "")) if "certificate" in tls else None
-    # Those of the system, as for AMQP: `requests` has its own list, without the authority of a company.
-    system = ssl.get_default_verify_paths()
-    return _is_verified(tls) and (tls.get("ca") or system.cafile or system.capath or True), own
+    return _is_verified(tls), own
+
+
+def tls_context(url: str) -> ssl.SSLContext:
+    """Return the context for the HTTP API of this server, with the certificates of its AMQP URL.
+
+    Raises:
+        Misconfigured: they cannot be loaded.
+    """
+    context = _context(url.partition("?")[0], _tls_options(url))
+    if (bundle := Path(os.environ.get("REQUESTS_CA_BUNDLE", ""))).is_file():
+        context.load_verify_locations(bundle)
+    return context
+
+
+def _tls_options(url: str) -> dict[str, str]:
+    options = parse_qsl(url.partition("?")[2])
+    return {_TLS[option]: value for option, value in options if option in _TLS}
 
 
 def _is_verified(tls: Mapping[str, str]) -> bool:

@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
+import ssl
+from http import HTTPStatus
 from typing import Any
-from urllib.parse import quote, unquote, urlsplit
+from urllib.parse import quote, unquote, urlencode, urlsplit
 
-import requests
 from msgspec import Struct
 
+from flowctl import decoding
 from flowctl.addresses import nodes_of
-from flowctl.broker.rabbit.address import tls_files
+from flowctl.broker.rabbit.address import tls_context
 from flowctl.broker.rabbit.arguments import UNTRUSTED, network_exchange
 from flowctl.broker.rabbit.permissions import RESERVED, permissions_of
 from flowctl.broker.rabbit.policies import QueuePolicy, policy_of
 from flowctl.errors import BrokerDenied, BrokerUnavailable, Conflict, InvalidInput, NotFound
 from flowctl.model.access import Account
+from flowctl.portable import http_exchange, json_values
 
 PORTS = {"amqp": ("http", 15672), "amqps": ("https", 15671)}
 TIMEOUT = 20.0
@@ -49,9 +52,9 @@ class RabbitAccounts:
         self._user = unquote(giver.username or "guest")
         self._timeout = timeout
         self._vhost = unquote(amqp.path[1:]) or "/"
-        self._session = requests.Session()
-        self._session.auth = (self._user, unquote(giver.password or "guest"))
-        self._session.verify, self._session.cert = tls_files(broker)
+        login = http_exchange.basic(self._user, unquote(giver.password or "guest"))
+        self._headers = {"Authorization": login, "Content-Type": "application/json"}
+        self._tls = tls_context(broker) if self._base.startswith("https:") else None
 
     def check(self) -> None:
         """Check that users can be changed.
@@ -172,33 +175,37 @@ class RabbitAccounts:
     ) -> Any:
         """Send a request and return the answer; None if the object does not exist."""
         address = "/".join([self._base, "api", *(quote(part, safe="") for part in path)])
+        url = f"{address}?{urlencode(query)}"
+        body = None if json is None else json_values.dump(json).encode()
         try:
-            answer = self._session.request(
-                method, address, json=json, params=query, timeout=self._timeout
+            answer = http_exchange.exchange(
+                method, url, self._headers, body, self._timeout, self._tls
             )
-        except requests.exceptions.SSLError as error:
-            raise BrokerUnavailable(
-                f"no secure connection to the management API of RabbitMQ at {self._base}: {error}",
-                remedy=UNTRUSTED,
-            ) from error
-        except requests.RequestException as error:
+        except (http_exchange.NoResponse, ValueError) as error:
+            if isinstance(error.__cause__, ssl.SSLError):
+                raise BrokerUnavailable(
+                    f"no secure connection to the management API of RabbitMQ at {self._base}: {error}",
+                    remedy=UNTRUSTED,
+                ) from error
             if self._others:  # all requests may be repeated
                 self._base = self._others.pop(0)
-                return self._ask(method, *path, json=json)
+                return self._ask(method, *path, json=json, **query)
             raise BrokerUnavailable(
                 f"the management API of RabbitMQ does not answer at {self._base}",
                 remedy="run `rabbitmq-plugins enable rabbitmq_management` on its host, "
                 "or give the address with --management",
             ) from error
-        if answer.status_code == requests.codes.not_found and method != "PUT":
+        if answer.status == HTTPStatus.NOT_FOUND and method != "PUT":
             return None
-        if answer.status_code in (requests.codes.unauthorized, requests.codes.forbidden):
+        if answer.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
             raise self._denied("was refused")
-        if not answer.ok:
+        text = answer.body.decode(errors="replace")
+        if answer.status >= HTTPStatus.MULTIPLE_CHOICES:
             raise BrokerUnavailable(
-                f"{method} {address}: RabbitMQ returned {answer.status_code}: {answer.text[:200]}"
+                f"{method} {address}: RabbitMQ returned {answer.status}: "
+                + answer.headers.get("Location", text[:200])
             )
-        return answer.json() if answer.content else {}
+        return decoding.decode(text, Any) if text else {}
 
     def _denied(self, why: str) -> BrokerDenied:
         return BrokerDenied(
