@@ -184,7 +184,7 @@ def follow_network(control: Control, network: str) -> str:
     if not found or not control.settings.shared:
         return ""
     try:
-        users = _users(control, os.environ.get("FLOWCTL_MANAGEMENT", ""))
+        users = _users(control, os.environ.get("FLOWCTL_MANAGEMENT", "").strip())
     except Unavailable as error:
         return f"{first_of([account.name for account in found])} {remedy}: {error.message}"
     left = []
