@@ -118,6 +118,13 @@ EDITOR = """#!/bin/sh
 sed -i -e "s/description: .*/description: edited $$/" -e "s/return value.*/return value  # $$/" "$1"
 """
 """Changes a recipe, or the code of a function, each time in another way."""
+UNRECORDED = frozenset(
+    {"call", "send", "replay", "data emit", "schedule fire", "queue peek", "token ls", "gc", "db json",
+     "db dump", "secret reencrypt"}
+)  # fmt: skip
+"""Commands that need a right, but only send or read, or find nothing to change here: the history has all others."""
+UNLOCKED = UNRECORDED | {"cancel", "unlock", "queue trash"}
+"""Commands that a lock of the network does not prevent here: no network has that call, and the trash is empty."""
 _MAKING = {"add", "copy", "insert"}
 
 

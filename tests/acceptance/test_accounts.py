@@ -5,10 +5,12 @@ from __future__ import annotations
 import json
 import shutil
 import stat
+from base64 import b64encode
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
 from typing import Any
+from zipfile import ZipFile
 
 import pika
 import psycopg2
@@ -16,14 +18,17 @@ import pytest
 from pika.adapters.blocking_connection import BlockingChannel
 from pika.exceptions import AMQPError, ChannelClosedByBroker, ProbableAuthenticationError
 
+from flowctl import Flow, parallel
 from flowctl.broker.base import QueueSpec
 from flowctl.broker.rabbit.management import RabbitAccounts
-from flowctl.cli.exit_codes import DENIED, NOT_FOUND
+from flowctl.cli.exit_codes import CONFLICT, DENIED, NOT_FOUND
 from flowctl.model.access import RIGHTS, Role
 from flowctl.model.ids import new_id
 from flowctl.model.states import AgentStatus, Desired
 from flowctl.services import accounts
+from flowctl.services.control import Control
 from flowctl.settings import load
+from flowctl.state.account_payloads import PARTLY_VISIBLE
 from flowctl.state.fields import encode
 from tests import account_commands, stores
 from tests.account_commands import EVERYWHERE, IN_NETWORK, OWNER, READ
@@ -90,7 +95,7 @@ class Person(Command):
     def __init__(self, cluster: Cluster, home: Path, name: str, *options: str) -> None:
         super().__init__(home)
         self.environment["FLOWCTL_MANAGEMENT"] = cluster.env["FLOWCTL_MANAGEMENT"]
-        self.name = name
+        self.name, self.cluster = name, cluster
         self.given = cluster.flowctl("user", "add", name, *options)
         self.ok("context", "import", stdin=self.given)
         self.environment["FLOWCTL_CONTEXT"] = name
@@ -127,11 +132,8 @@ def test_the_table_contains_every_command() -> None:
     assert account_commands.USED == account_commands.LEAVES
 
 
-@pytest.mark.parametrize("role", [Role.VIEWER, Role.OPERATOR, Role.DEVELOPER, Role.ADMIN])
-def test_each_role_may_use_its_commands(
-    cluster: Cluster, people: dict[str, Person], role: Role, tmp_path: Path
-) -> None:
-    person = people[role]
+def prepared(cluster: Cluster, person: Person, tmp_path: Path) -> tuple[dict[str, str], str]:
+    """Make what the commands of the table use; return the names in them, and a changed recipe."""
     sent = {
         "call": "price.echo",
         "failed": "price.fail",
@@ -145,11 +147,12 @@ def test_each_role_may_use_its_commands(
     for name in ("call", "failed", "gone"):
         until(lambda: cluster.invoke("result", names[name]).returncode != NOT_FOUND, f"{name} ends")  # noqa: B023
     history = json.loads(cluster.flowctl("-n", "shop", "history", "-o", "json"))["items"]
+    history = [entry for entry in history if "network/shop" not in entry["objects"]]  # its lock
     workers = json.loads(cluster.flowctl("-n", "shop", "ls", "workers", "-o", "json"))["items"]
     names |= {
         "worker": next(item["name"] for item in workers if item["processor"] == "price"),
         "change": str(history[0]["id"]), "undone": str(history[2]["id"]),
-        "queued": new_id(), "new": f"new-{role}", "me": role,
+        "queued": new_id(), "new": f"new-{person.name}", "me": person.name,
     }  # fmt: skip
     editor = tmp_path / "editor"
     editor.write_text(account_commands.EDITOR)
@@ -157,7 +160,40 @@ def test_each_role_may_use_its_commands(
     person.environment["EDITOR"] = str(editor)
     recipe = json.loads((cluster.home / "shop.yaml").read_text())
     recipe["processors"]["till"] = {"source": {"code": CODE}, "sockets": {"echo": "echo"}}
-    text = json.dumps(recipe)
+    return names, json.dumps(recipe)
+
+
+def test_a_lock_prevents_each_command_that_changes_its_network(
+    cluster: Cluster, people: dict[str, Person], tmp_path: Path
+) -> None:
+    person = people["developer"]
+    names, recipe = prepared(cluster, person, tmp_path)
+    names["new"] = "locked"
+    cluster.flowctl("lock", "network", "shop", "--reason", "audit")
+    wrong = []
+    try:
+        for right in RIGHTS[Role.DEVELOPER] & IN_NETWORK.keys():
+            for line in account_commands.lines(IN_NETWORK[right]):
+                for command in account_commands.refused(line):
+                    if account_commands.leaf(command) not in account_commands.UNLOCKED:
+                        done = person(
+                            "-n", "shop", *command.format_map(names).split(), stdin=recipe
+                        )
+                        if done.code != CONFLICT or "audit" not in done.err:
+                            wrong.append(f"{command}: {done}")
+    finally:
+        cluster.flowctl("undo")
+        with cluster.control() as control:  # for the test of the roles
+            control.broker.purge("shop.idle.echo")
+    assert not wrong, "\n".join(wrong)
+
+
+@pytest.mark.parametrize("role", [Role.VIEWER, Role.OPERATOR, Role.DEVELOPER, Role.ADMIN])
+def test_each_role_may_use_its_commands(
+    cluster: Cluster, people: dict[str, Person], role: Role, tmp_path: Path
+) -> None:
+    person = people[role]
+    names, text = prepared(cluster, person, tmp_path)
     # Every role includes what a viewer may do.
     wrong = attempt(person, READ, names, text, is_permitted=True) if role is Role.VIEWER else []
     for right, lines in IN_NETWORK.items():
@@ -174,18 +210,32 @@ def test_each_role_may_use_its_commands(
 def attempt(
     person: Person, text: str, names: dict[str, str], stdin: str = "", *, is_permitted: bool
 ) -> list[str]:
-    """Run commands of the table; return those that should have succeeded, or have been refused."""
+    """Run commands of the table; return those that should have succeeded, been refused, or been recorded."""
     wrong = []
-    for line in account_commands.lines(text):
-        for command in line if is_permitted else account_commands.refused(line):
-            given = "" if command.startswith("alerts") else stdin
-            done = person("-n", "shop", *command.format_map(names).split(), stdin=given)
-            codes = {account_commands.CODES.get(account_commands.leaf(command), DENIED)}
-            if "network" in command:  # others are hidden from accounts that are limited to some
-                codes.add(NOT_FOUND)
-            if done.code not in ({0} if is_permitted else codes):
-                wrong.append(f"{person.name}: {command}: {done}")
+    with person.cluster.control() as control:
+        for line in account_commands.lines(text):
+            for command in line if is_permitted else account_commands.refused(line):
+                given, leaf = (
+                    "" if command.startswith("alerts") else stdin,
+                    account_commands.leaf(command),
+                )
+                last = last_change(control, person)
+                done = person("-n", "shop", *command.format_map(names).split(), stdin=given)
+                codes = {account_commands.CODES.get(leaf, DENIED)}
+                if "network" in command:  # others are hidden from accounts that are limited to some
+                    codes.add(NOT_FOUND)
+                if done.code not in ({0} if is_permitted else codes):
+                    wrong.append(f"{person.name}: {command}: {done}")
+                is_change = (
+                    is_permitted and text != READ and leaf not in account_commands.UNRECORDED
+                )
+                if is_change and last_change(control, person) == last:
+                    wrong.append(f"{person.name}: {command} is not in the history")
     return wrong
+
+
+def last_change(control: Control, person: Person) -> list[int]:
+    return [entry.id for entry in control.store.journal.entries(who=person.name, limit=1)]
 
 
 @pytest.mark.parametrize("role", [Role.VIEWER, Role.OPERATOR, Role.DEVELOPER, Role.ADMIN])
@@ -319,6 +369,107 @@ def test_two_teams_do_not_see_each_other(people: dict[str, Person]) -> None:
         assert f'"{own}"' in person.ok("ls", "networks", "-o", "json").out
         assert person("-n", other, "call", "price.echo", "1").code
         assert person("-n", own, "call", "price.echo", "1").out == "1\n"
+
+
+MARKER = "4111-PRIVATE"
+PRIVATE = """
+def echo(value, emit):
+    emit("data", value)
+    emit("log", value)
+    return value
+
+def fail(value, extra=None):
+    raise ValueError("refused")
+
+def join(left, right):
+    return left
+"""
+OUTPUTS = """
+    status; ls calls; ls runs; ls events; ls joins; ls queues; ls changes; events; history; logs; errors ls --full
+    why work; show processor work; show socket work.echo; show queue vault.idle.echo; show queue vault.work.fail.dead
+    queue peek idle.echo; queue peek work.fail --dead; db json; db dump
+"""
+OF_CALLS = "show call {}; show run {}; trace {}; result {}; errors show {}"
+
+
+def plant_marker(vault: Stage) -> list[str]:
+    """Put the marker into inputs, results, failures and emitted values; return the calls."""
+    work, idle = vault.coded(PRIVATE, "echo", "fail", "join"), vault.coded(PRIVATE, "echo", "fail")
+    plugs = [{"from": f"{name}.echo", "to": "work.join", "argument": argument}
+             for name, argument in (("work", "left"), ("idle", "right"))]  # fmt: skip
+    vault.apply({"work": work, "idle": idle}, plugs)
+    vault.say("stop", "idle", "--wait")
+    value = {"card": MARKER, "end": "\0"}
+    ids = [*vault.send("work.echo", [value]), *vault.send("work.fail", [value, value])]
+    settings = vault.cluster.settings
+    with Flow("vault", state=settings.state, broker=settings.broker) as flow:
+        ids.append(parallel(flow.work.fail, flow.idle.fail.s(extra=MARKER)).send(MARKER).id)
+    vault.ended(ids)
+    vault.say("errors", "retry", ids[1], "--input", json.dumps(MARKER))
+    vault.ended(ids)
+    return [
+        *ids,
+        *vault.send("idle.echo", [value]),
+        *vault.send("idle.echo", [value], "--delay", "1h"),
+    ]
+
+
+def readable_columns(url: str) -> dict[str, str]:
+    """Return the content of each column that a role may read, and of the functions for hidden ones."""
+    columns = """SELECT table_name, column_name FROM information_schema.columns WHERE table_schema = 'public'
+        AND has_column_privilege(quote_ident(table_name), column_name, 'SELECT')"""
+    found = {}
+    with closing(psycopg2.connect(url)) as connection, connection.cursor() as cursor:
+        cursor.execute(columns)
+        parts = [
+            (table, f"flowctl_visible_{column}(id)") for table, column in PARTLY_VISIBLE.items()
+        ]
+        for table, column in [
+            *((table, f'"{column}"') for table, column in cursor.fetchall()),
+            *parts,
+        ]:
+            cursor.execute(f'SELECT {column} FROM "{table}"')
+            values = (bytes(value) if type(value) is memoryview else value for (value,) in cursor)
+            found[f"{table}.{column}".replace('"', "")] = " ".join(map(str, values))
+    return found
+
+
+def has_marker(text: str) -> bool:
+    """Return whether a text contains the marker, also at any position in base64."""
+    encoded = (b64encode(MARKER[start : start + 9].encode()).decode() for start in range(3))
+    return any(form in text for form in (MARKER, *encoded))
+
+
+def test_hidden_payloads_are_in_no_output_and_no_table(cluster: Cluster, tmp_path: Path) -> None:
+    hidden = Person(
+        cluster, tmp_path / "hidden", "hidden", "--role", "admin", "--payloads", "hidden"
+    )
+    with stage(cluster, "vault") as vault:
+        ids = plant_marker(vault)
+        planted = {
+            name
+            for name, text in readable_columns(cluster.settings.state).items()
+            if has_marker(text)
+        }
+        assert planted >= {
+            "call.input", "call.failure", "result.body", "event.note", "canvas.canvas",
+            "canvas_failure.failure", "slot.message", "timer.message",
+        }  # fmt: skip
+        found = readable_columns(load(hidden.environment).state)
+        calls = "; ".join(OF_CALLS.replace("{}", call) for call in ids)
+        for line in account_commands.lines(f"{OUTPUTS}{calls}"):
+            for command in line:
+                found[command] = str(hidden("-n", "vault", *command.split(), "-o", "json"))
+        hidden.ok("report", "--payloads", "--out", str(tmp_path / "report.zip"))
+        with ZipFile(tmp_path / "report.zip") as report:
+            found["report"] = str([report.read(name) for name in report.namelist()])
+        assert not [name for name, text in found.items() if has_marker(text)]
+        for command in ("ls calls", "errors ls --full", f"show call {ids[2]}", "report"):
+            assert "refused" in found[command], command
+        assert "prerun" in found["events"]
+        hidden.ok("cancel", "--run", ids[3])
+        cluster.flowctl("user", "update", "hidden", "--payloads", "visible")
+        assert has_marker(hidden.ok("show", "call", ids[2], "-o", "json").out)
 
 
 def test_a_context_is_stored_privately(cluster: Cluster, people: dict[str, Person]) -> None:
