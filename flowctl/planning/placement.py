@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import product
 
 from msgspec import Struct
 
@@ -67,6 +68,7 @@ class _Draft:
             if processor.spec.resources
         }
         self._capacity = FreeCapacity(fleet.agents, fleet.deployments, self._needs)
+        self._busy = {(w.network, w.deployment): w.busy for w in fleet.workers if w.busy}
         self._exceeded: dict[str, Amounts] = {}
         """What is left of the offer of agents whose pinned deployments exceed it."""
         self._names = {(deployment.network, deployment.name) for deployment in fleet.deployments}
@@ -95,13 +97,14 @@ class _Draft:
         claims = [claim for claim in self._free_claims(processor) if self._of(claim)]
         packs = self._strategy(processor) == EFFICIENT
         claims.sort(key=lambda claim: self._worth(claim, packs=packs))
-        changed = shrink([(claim.name, self._of(claim)) for claim in claims], overage)
+        busy = {claim.name: self._busy.get(_claim_key(claim), 0) for claim in claims}
+        changed = shrink([(claim.name, self._of(claim)) for claim in claims], overage, busy)
         for claim in claims:
             if claim.name in changed:
                 self._cut(claim, self._of(claim) - changed[claim.name])
 
     def evict(self, processors: Sequence[Processor]) -> None:
-        """Retire deployments on agents that now offer less than is used; the newest first."""
+        """Retire deployments on agents that now offer less than is used: idle ones, then the newest."""
         agents = self._capacity.agents
         left = {name: Amounts.offered_by(agent) for name, agent in agents.items()}
         for claims in self._claims.values():
@@ -111,11 +114,12 @@ class _Draft:
         over = {name: amounts for name, amounts in left.items() if amounts.is_exceeded()}
         if not over:
             return
-        for processor in reversed(processors):
+        for keeps_busy, processor in product((True, False), reversed(processors)):
             for claim in self._free_claims(processor):
-                if claim.agent in over and self._of(claim):
+                kept = self._busy.get(_claim_key(claim), 0) if keeps_busy else 0
+                if claim.agent in over and self._of(claim) > kept:
                     needs = processor.spec.resources
-                    cpus = min(over[claim.agent].excess(needs), self._of(claim))
+                    cpus = min(over[claim.agent].excess(needs), self._of(claim) - kept)
                     over[claim.agent].take(needs, -cpus)
                     self._cut(claim, cpus)
         self._exceeded = {name: amounts for name, amounts in over.items() if amounts.is_exceeded()}

@@ -1,6 +1,9 @@
 import pytest
+from msgspec.structs import replace
 
+from flowctl.planning.placement import plan
 from flowctl.planning.scale_in import shrink
+from tests.fleets import agent, deployment, fleet, processor, worker
 
 
 @pytest.mark.parametrize(
@@ -17,3 +20,32 @@ from flowctl.planning.scale_in import shrink
 )
 def test_the_rule_in_its_order(claims, overage, changed):
     assert shrink(claims, overage) == changed
+
+
+@pytest.mark.parametrize(
+    ("claims", "busy", "overage", "changed"),
+    [
+        ([("a", 1), ("b", 1)], {"a": 1}, 1, {"b": 0}),
+        ([("a", 1), ("b", 3)], {"a": 1, "b": 1}, 1, {"b": 2}),
+        ([("a", 2), ("b", 2)], {"a": 1, "b": 1}, 2, {"a": 1, "b": 1}),
+        ([("a", 2), ("b", 1), ("c", 2)], {"a": 2, "c": 1}, 3, {"b": 0, "c": 0}),
+    ],
+)
+def test_idle_executors_go_first(claims, busy, overage, changed):
+    assert shrink(claims, overage, busy) == changed
+
+
+@pytest.mark.parametrize(("busy", "idle"), [(1, 2), (2, 1)])
+def test_the_planner_retires_the_idle_deployment(busy, idle):
+    deployments = [deployment(f"parse.deploy{n}", f"h{n}") for n in (1, 2)]
+    present = fleet([processor(cpus=1)], [agent("h1"), agent("h2")], deployments)
+    (step,) = plan(replace(present, workers=(worker(f"parse.deploy{busy}", busy=1),))).steps
+    assert step.deployment == f"parse.deploy{idle}"
+
+
+def test_an_agent_with_fewer_slots_keeps_the_busy_deployment():
+    processors = [processor("old", cpus=1), processor("new", cpus=1, age=1)]
+    present = fleet(processors, [agent(cpus=1)], map(deployment, ("old.deploy1", "new.deploy1")))
+    assert [step.deployment for step in plan(present).steps] == ["new.deploy1"]
+    (step,) = plan(replace(present, workers=(worker("new.deploy1", busy=1),))).steps
+    assert step.deployment == "old.deploy1"
