@@ -39,13 +39,13 @@ services:
   # Both agents are on this machine, so each offers a part of it.
   agent1:
     <<: *flowctl
-    command: agentd --name agent1 --slots 2 --memory 1GB --port 8080 --stop-workers
-    # Running calls have 30 seconds to end (--drain-timeout).
+    command: agentd --name agent1 --slots 2 --memory 1GB --port 8080 --stop-workers --drain-timeout 30
+    # At least 15 seconds more than --drain-timeout, the time that running calls have to end.
     stop_grace_period: 60s
 
   agent2:
     <<: *flowctl
-    command: agentd --name agent2 --slots 2 --memory 1GB --port 8080 --stop-workers
+    command: agentd --name agent2 --slots 2 --memory 1GB --port 8080 --stop-workers --drain-timeout 30
     stop_grace_period: 60s
 
 volumes:

@@ -57,8 +57,6 @@ _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 def main(arguments: Sequence[str] | None = None) -> None:
     """Run the agent of this host until it is stopped."""
     options = command_line().parse_args(arguments)
-    if options.drain_timeout:
-        os.environ["FLOWCTL_DRAIN_TIMEOUT"] = str(options.drain_timeout)  # for the workers, too
     hide()
     try:
         settings = load(overrides={"agent": options.name})
@@ -127,7 +125,7 @@ def _assemble(settings: Settings, name: str, options: argparse.Namespace) -> Dae
         name,
         jitter=random.random,
         interval=options.interval,
-        drain_timeout=worker_timeouts.current().drain_timeout,
+        drain_timeout=options.drain_timeout or worker_timeouts.current().drain_timeout,
         max_launching=2 * usable_cpus() + 2,
     )
     log_server = LogServer(
@@ -234,7 +232,7 @@ def command_line() -> argparse.ArgumentParser:
     )
     parser.add_argument(
         "--drain-timeout", type=_duration, default=0.0, metavar="SECONDS",
-        help="time for running calls to end when their worker stops [default: 30]",
+        help="time for running calls to end after SIGTERM with --stop-workers [default: no limit]",
     )  # fmt: skip
     parser.add_argument(
         "--version",

@@ -16,6 +16,7 @@ from msgspec import Struct
 from agentd.daemon_actions import (
     BuildEnvironment,
     Command,
+    CutWorkerShort,
     DrainWorker,
     Exit,
     KillWorker,
@@ -163,11 +164,8 @@ class Daemon:
         match command:
             case StartWorker():
                 self._start(command)
-            case DrainWorker(key):
-                self._worker_processes.drain(key)
-            case KillWorker(key):
-                _log.warning("killing the worker of %s", key)
-                self._worker_processes.kill(key)
+            case DrainWorker() | CutWorkerShort() | KillWorker():
+                self._end(command)
             case BuildEnvironment():
                 self._builders.build(command)
             case WatchQueues(key, queues):
@@ -178,6 +176,17 @@ class Daemon:
                 self._exit(command)
             case _:
                 self._state_sync.send(command)
+
+    def _end(self, command: DrainWorker | CutWorkerShort | KillWorker) -> None:
+        match command:
+            case DrainWorker(key):
+                self._worker_processes.drain(key)
+            case CutWorkerShort(key):
+                _log.warning("interrupting the calls of %s", key)
+                self._worker_processes.cut_short(key)
+            case KillWorker(key):
+                _log.warning("killing the worker of %s", key)
+                self._worker_processes.kill(key)
 
     def _start(self, command: StartWorker) -> None:
         answer = self._worker_processes.start(command)
@@ -233,6 +242,8 @@ class Daemon:
         self._blind = not self._worker_processes.renew_heartbeat()
         self._worker_processes.trim_logs()
         systemd.notify(systemd.WATCHDOG)
+        if self._machine.ending:  # its workers finish their calls
+            systemd.notify(systemd.EXTEND_TIMEOUT)
 
     def _publish_status(self) -> None:
         machine, before = self._machine, self.view.sentence

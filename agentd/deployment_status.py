@@ -5,6 +5,7 @@ from __future__ import annotations
 from agentd.deployment_state import DeploymentState, WorkerProcess
 from agentd.exit_reasons import MAX_REASON, truncate
 from agentd.inputs import WorkerReport
+from flowctl.formatting import plural
 from flowctl.model.states import DeploymentStatus, Desired, WorkerStatus
 
 IDLE = "idle, starts with the first message"
@@ -15,11 +16,11 @@ def describe(state: DeploymentState, *, ending: bool) -> tuple[DeploymentStatus,
     if state.worker is None or state.worker.pid == 0:
         return _describe_without_worker(state, ending=ending)
     if state.must_stop or ending:
-        return DeploymentStatus.STOPPING, ""
+        return DeploymentStatus.STOPPING, _waiting_for(state.worker)
     if state.worker.is_foreign:
-        return DeploymentStatus.STARTING, ""
+        return DeploymentStatus.STARTING, _waiting_for(state.worker)
     if state.outdated:
-        return _describe_outdated(state)
+        return _describe_outdated(state, state.worker)
     return _worker_beat(state, state.worker)
 
 
@@ -40,10 +41,19 @@ def _describe_without_worker(
     return DeploymentStatus.STARTING, state.note
 
 
-def _describe_outdated(state: DeploymentState) -> tuple[DeploymentStatus, str]:
+def _describe_outdated(
+    state: DeploymentState, worker: WorkerProcess
+) -> tuple[DeploymentStatus, str]:
     if state.error:
         return DeploymentStatus.ERROR, truncate("the previous version keeps running", state.error)
-    return DeploymentStatus.UPDATING, "its next version is being built" if state.building else ""
+    reason = "its next version is being built" if state.building else _waiting_for(worker)
+    return DeploymentStatus.UPDATING, reason
+
+
+def _waiting_for(worker: WorkerProcess) -> str:
+    """Return what delays the end of a worker, or an empty text."""
+    busy = worker.report.busy if worker.is_draining and worker.report else 0
+    return f"waits for {plural(busy, 'running call')}" if busy else ""
 
 
 def _worker_beat(state: DeploymentState, worker: WorkerProcess) -> tuple[DeploymentStatus, str]:

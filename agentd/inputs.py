@@ -85,7 +85,16 @@ class WorkerReport(Struct, frozen=True, kw_only=True):
     runs_containers: bool = False
     """Whether it starts executors in containers; workers of older releases run the code without one."""
     is_idle: bool = False
-    """Whether it ended because it had no calls for a while."""
+    """Whether it ends because it had no calls for a while."""
+
+    def is_news_after(self, before: WorkerReport) -> bool:
+        """Return whether a change must not wait for the next heartbeat, as the counters do.
+
+        The scheduler must know that a worker is busy before it chooses one to remove.
+        """
+        fields = ("status", "executors", "reason", "generation", "restarts")
+        is_changed = any(getattr(self, name) != getattr(before, name) for name in fields)
+        return is_changed or (self.busy > 0 and not before.busy)
 
 
 class Tick(Struct, frozen=True):

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from functools import singledispatchmethod
+from math import inf
 
 from agentd.activities import activities
 from agentd.daemon_actions import Command, Exit, ReportAgent, ReportDeployment, ReportWorker
@@ -80,7 +81,7 @@ class Machine:
         *,
         jitter: Callable[[], float],
         interval: float = 2.0,
-        drain_timeout: float = 30.0,
+        drain_timeout: float = inf,
         max_launching: int = 8,
     ) -> None:
         self.agent = agent
@@ -94,7 +95,10 @@ class Machine:
         self._jitter = jitter
         self._interval = interval
         self._max_launching = max_launching
-        self._timeouts = Timeouts(drain=drain_timeout + 5.0)
+        self._timeouts = Timeouts()
+        self._drain_timeout = drain_timeout
+        self._cut_short_at: float | None = None
+        """When running calls are interrupted; set by the first signal that stops the workers."""
         self._ticked_at: float | None = None
         self._beat_at: float | None = None
         self._changed: set[Key] = set()
@@ -116,12 +120,14 @@ class Machine:
         active = self._active()
         # Many new processes at once would delay the heartbeats, and the scheduler take this agent for lost.
         room = self._max_launching - sum(state.is_launching for state in active)
+        is_forced = self._cut_short_at is not None and now >= self._cut_short_at
         for state in active:
             version, had_worker = state.running_version, state.worker is not None
             commands += follow_idle(state)
             commands += decide(
-                state, self.agent, now, self._timeouts, ending=self.ending, may_start=room > 0
-            )
+                state, self.agent, now, self._timeouts, ending=self.ending, may_start=room > 0,
+                is_forced=is_forced,
+            )  # fmt: skip
             room -= state.worker is not None and not had_worker
             if state.running_version not in (version, None):
                 self._changed.add(state.key)
@@ -247,15 +253,12 @@ class Machine:
     @_handle.register
     def _stop(self, event: StopRequested, now: float) -> None:
         self._exit_requested = not event.workers
-        if self.ending and event.workers:
-            self._kill_draining(now)
-        self.ending = self.ending or event.workers
-
-    def _kill_draining(self, now: float) -> None:
-        """Kill the workers that are draining: the user asked to stop a second time."""
-        for state in self.deployments.values():
-            if state.worker and state.worker.drain_by:
-                state.worker.drain_by = now
+        if event.workers:
+            is_repeated = self._cut_short_at is not None
+            self.ending, self._cut_short_at = (
+                True,
+                now if is_repeated else now + self._drain_timeout,
+            )
 
     def _deployment(self, key: Key) -> DeploymentState:
         return self.deployments.setdefault(key, DeploymentState(key))
@@ -381,6 +384,6 @@ class Machine:
 def _worker_status(worker: WorkerProcess | None) -> WorkerStatus:
     if worker is None:
         return WorkerStatus.FAILED
-    if worker.drain_by:
+    if worker.is_draining:
         return WorkerStatus.DRAINING
     return worker.report.status if worker.report else WorkerStatus.STARTING

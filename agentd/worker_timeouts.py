@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from dataclasses import dataclass
+from math import inf
 from typing import Annotated
 
 from flowctl.daemon_options import read_timeouts, variables
@@ -21,8 +22,8 @@ class WorkerTimeouts:
         60.0
     )
     drain_timeout: Annotated[
-        float, "time for running calls to end when their worker stops; others run again"
-    ] = 30.0
+        float, "time for running calls to end after SIGTERM with --stop-workers; others run again"
+    ] = inf
     orphan_after: Annotated[float, "time after which workers without an agent exit"] = 600.0
 
 

@@ -12,6 +12,8 @@ from collections.abc import Mapping
 READY = "READY=1"
 STOPPING = "STOPPING=1"
 WATCHDOG = "WATCHDOG=1"
+EXTEND_TIMEOUT = "EXTEND_TIMEOUT_USEC=30000000"
+"""Requests another 30 seconds to stop."""
 
 
 def notify(*words: str, environ: Mapping[str, str] | None = None) -> bool:

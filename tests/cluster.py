@@ -147,6 +147,7 @@ class Cluster:
             "TMPDIR": str(home / "tmp"),
             **({"FLOWCTL_STATE": state} if state else {}),
             **({"FLOWCTL_BROKER": broker} if broker else {}),
+            "FLOWCTL_DRAIN_TIMEOUT": "30",  # a test may end while a call is held
             **(env or {}),
         }
         self.settings: Settings = load(self.env)

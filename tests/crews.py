@@ -32,6 +32,7 @@ class Stand:
     """A crew, of one executor where nothing else is said, and what it reports."""
 
     code = ""
+    command: tuple[str, ...] = ()
     task = "rows"
     memory = 0
     program = PROGRAM
@@ -62,6 +63,8 @@ class Stand:
             self.memory,
         )
         head = {"kind": "code", "module": "", "code": self.code, "tasks": [self.task], "paths": []}
+        if self.command:
+            head |= {"kind": "command", "command": list(self.command)}
         executor.send(Kind.SETUP, head)
         return executor
 
@@ -71,6 +74,11 @@ class Stand:
             executor = self.crew.take(item)
             assert executor is not None
         self.crew.pool.flush(executor)
+
+    def stop(self) -> None:
+        """End the executors in order, as a stopping worker does."""
+        self.crew.pool.stop()
+        self.turn_until(lambda: not self.crew.pool.has_executors())
 
     def turn_until(self, condition: Callable[[], object]) -> None:
         def turn() -> object:

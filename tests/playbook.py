@@ -18,6 +18,7 @@ import msgspec
 from agentd.daemon_actions import (
     BuildEnvironment,
     Command,
+    CutWorkerShort,
     DeleteWorker,
     DrainWorker,
     Exit,
@@ -238,6 +239,7 @@ _WORDS: dict[type, Callable[[Any], str]] = {
     ),
     StartWorker: lambda c: f"start {c.name} v{c.version.generation}.{c.version.restarts}",
     DrainWorker: lambda c: f"drain {c.key.deployment}",
+    CutWorkerShort: lambda c: f"interrupt {c.key.deployment}",
     KillWorker: lambda c: f"kill {c.key.deployment}",
     WatchQueues: lambda c: f"watch {' '.join(sorted(c.queues)) or 'nothing'}",
     RecordIdle: lambda c: f"record {c.key.deployment} {'idle' if c.served else 'in use'}",

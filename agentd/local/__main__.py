@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import os
+import signal
 import sys
 from pathlib import Path
 
@@ -22,6 +23,7 @@ def main(arguments: list[str]) -> int:
     """Run a flow; return the exit status."""
     file = Path(arguments[-1])
     die_with(os.getppid())
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         order = read(file.read_bytes(), LocalRunOrder)
         if not order.capture:
@@ -31,7 +33,11 @@ def main(arguments: list[str]) -> int:
             if order.capture:
                 file.write_bytes(b"")  # the code is loaded: the time limit begins
             line = LocalQueue(control, runners, order)
-            line.run()
+            try:
+                line.run()
+            finally:
+                for runner in runners:
+                    runner.stop()
         ending = line.ending()
     except FlowError as error:
         ending = Ending(trouble=error.message, remedy=error.remedy)

@@ -66,6 +66,14 @@ class ContainedCode:
             self._manager.end_late(limit)
         return self._outcomes.pop()
 
+    def stop(self) -> None:
+        """Cancel a call that still runs, and wait for the end of the container."""
+        self._manager.pool.stop()
+        self._manager.cut_short()
+        while self._manager.pool.has_executors():
+            self._handle_events()
+            self._manager.end_late(0.0)
+
     def _on_ready(self, head: dict[str, Any]) -> None:
         self.tasks = tasks_of(head, self._assignment)
 

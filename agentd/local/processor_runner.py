@@ -11,10 +11,9 @@ import types
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from math import ceil, inf
 from typing import Any
-
-from msgspec.structs import replace
 
 from agentd.environments import build
 from agentd.inputs import BuiltEnvironment
@@ -23,6 +22,7 @@ from agentd.local.module_isolation import ModuleSwitcher, ProcessorContext, pack
 from agentd.runtime import failures, main, values
 from agentd.runtime.console import Console, flush
 from agentd.runtime.functions import Python
+from agentd.runtime.interrupts import GRACE, CallCancelled, interrupts, timeout_error
 from agentd.runtime.programs import Command
 from agentd.runtime.wire import Wire
 from agentd.worker.active_call import ActiveCall
@@ -33,6 +33,7 @@ from agentd.worker.executor_setup import scratch_of, setup_of, tasks_of
 from agentd.worker.executors import call_head
 from agentd.worker.frames import Frame, Kind
 from agentd.worker.identity import Identity
+from agentd.worker.interruption import Interruption
 from agentd.worker.outcomes import handle_frame, take_output, timed_out
 from agentd.worker.routing import CallEnd
 from agentd.worker.triage import Triage
@@ -49,10 +50,6 @@ NAME = "local"
 """The name used for worker and agent in records."""
 _INTERRUPTS = frozenset({"KeyboardInterrupt", "BdbQuit"})
 """Exceptions by which the user ends the whole run instead of one call."""
-
-
-class CallTimeout(BaseException):
-    """A call exceeded the timeout of its processor."""
 
 
 class RecordingWire(Wire):
@@ -144,10 +141,15 @@ class ProcessorRunner:
             self.source.reset()  # another processor may have run in between
         ear, limit = RecordingWire(), self._time_left()
         source: Any = DebuggedSource(self.source) if self.post_mortem else self.source
-        with _time_limit(limit):
+        interrupts.error = None
+        with _interrupting(limit, ear):
             main.answer(ear, self.screen, source, call_head(item), item.body)
+        if isinstance(interrupts.error, CallCancelled):
+            raise KeyboardInterrupt
         if self.screen.text:
             take_output(item, "stdout", self.screen.text)
+        if interrupts.error is not None:
+            return self._timed_out(item, ear.frames, limit)
         found = [
             outcome
             for frame in ear.frames
@@ -157,7 +159,12 @@ class ProcessorRunner:
         kind = outcome.failure.type if outcome.failure else ""
         if kind in _INTERRUPTS and not isinstance(self.screen, RecordingConsole):
             raise KeyboardInterrupt
-        return self._timed_out(item, outcome, limit) if kind == "CallTimeout" else outcome
+        return outcome
+
+    def stop(self) -> None:
+        """End its program, container or background tasks in order."""
+        self.switcher.show(self.context)
+        self.source.stop()
 
     def _time_left(self) -> float:
         """Return how many seconds a call may take; 0 for any."""
@@ -167,14 +174,15 @@ class ProcessorRunner:
             limit = min(limit, max(0.1, left))
         return 0.0 if limit == inf else limit
 
-    def _timed_out(self, item: ActiveCall, outcome: CallEnd, limit: float) -> CallEnd:
+    def _timed_out(self, item: ActiveCall, frames: list[Frame], limit: float) -> CallEnd:
         """Return the outcome of a call that took too long, with the place where it was interrupted."""
-        late = timed_out(item, limit, self.control.clock)
-        if late.failure and outcome.failure:
-            where = outcome.failure.traceback.partition(f'  File "{__file__}"')[0]
-            where += f"timeout: {late.failure.message}\n"
-            late.failure = replace(late.failure, traceback=where)
-        return late
+        interruption = Interruption(partial(timed_out, item, limit, self.control.clock), inf)
+        for frame in frames:
+            if frame.kind is Kind.INTERRUPTED:
+                interruption.traceback = frame.head["traceback"]
+            elif frame.kind is Kind.EMIT:
+                handle_frame(item, frame, self.control.clock)
+        return interruption.outcome()
 
 
 class DebuggedSource:
@@ -182,6 +190,11 @@ class DebuggedSource:
 
     def __init__(self, source: Python | Command) -> None:
         self._source = source
+
+    @property
+    def is_spent(self) -> bool:
+        """That of its source."""
+        return self._source.is_spent
 
     def run(self, wire: Wire, call: dict[str, Any], body: bytes) -> values.Outcome:
         """Run a call as its source does."""
@@ -317,21 +330,29 @@ def _load(
     return source, tasks_of({"tasks": described}, assignment)
 
 
-@contextmanager
-def _time_limit(seconds: float) -> Iterator[None]:
-    """Interrupt code that runs longer, except while a debugger is open."""
-
-    def ring(_number: int, _frame: types.FrameType | None) -> None:
-        if sys.gettrace() is None:
-            raise CallTimeout
-
-    if seconds <= 0:
-        yield
+def _interrupt(wire: Wire, number: int, frame: types.FrameType | None) -> None:
+    """Handle SIGTERM, and the alarm of a timeout unless a debugger is open."""
+    if number == signal.SIGTERM:
+        interrupts.interrupt(CallCancelled(), frame, wire)
+    elif sys.gettrace() is not None:
         return
-    before = signal.signal(signal.SIGALRM, ring)
-    signal.setitimer(signal.ITIMER_REAL, seconds)
+    elif interrupts.error is None:
+        interrupts.interrupt(timeout_error(), frame, wire)
+    elif interrupts.is_armed:
+        raise SystemExit  # the grace period is over, but there is no process to kill
+
+
+@contextmanager
+def _interrupting(seconds: float, wire: Wire) -> Iterator[None]:
+    """Interrupt a call at SIGTERM, or after `seconds` (0: never)."""
+    numbers = (signal.SIGTERM, signal.SIGALRM) if seconds else (signal.SIGTERM,)
+    before = [signal.signal(number, partial(_interrupt, wire)) for number in numbers]
+    if seconds:
+        signal.setitimer(signal.ITIMER_REAL, seconds, GRACE)
     try:
         yield
     finally:
-        signal.setitimer(signal.ITIMER_REAL, 0)
-        signal.signal(signal.SIGALRM, before)
+        if seconds:
+            signal.setitimer(signal.ITIMER_REAL, 0)
+        for number, handler in zip(numbers, before, strict=True):
+            signal.signal(number, handler)

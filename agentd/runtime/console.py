@@ -106,12 +106,16 @@ class Stream(io.TextIOBase):
         """Add text to the output of the running call."""
         if not isinstance(text, str):
             raise TypeError(f"write() argument must be str, not {type(text).__name__}")
-        self._console.capture.write(self._stream, text)
+        if sys.is_finalizing():  # a daemon thread may have been stopped while it held the lock
+            os.write(self.fileno(), text.encode("utf-8", "backslashreplace"))
+        else:
+            self._console.capture.write(self._stream, text)
         return len(text)
 
     def flush(self) -> None:
         """Send an incomplete line."""
-        self._console.capture.flush()
+        if not sys.is_finalizing():
+            self._console.capture.flush()
 
     def close(self) -> None:
         """Do nothing: later calls print, too."""
@@ -159,7 +163,8 @@ class Console:
 
     def __init__(self, wire: Wire, limit: int) -> None:
         self._wire, self._limit = wire, limit
-        self._idle = self.capture = Capture(wire, "", limit)
+        self._idle = self.capture = Capture(wire, "", sys.maxsize)
+        """Output while no call runs has no end, so it has no limit; logs are truncated."""
         self._unused: Capture | None = None
         """The capture of a call that printed nothing, for the next one."""
         self._stdout, self._stderr = Stream(self, "stdout"), Stream(self, "stderr")

@@ -2,8 +2,8 @@
 
 It connects to the worker, receives the files and the command of the executor, and starts it. It ends when
 the executor ends or the worker closes the connection, and the kernel then kills everything in the
-container. User code cannot delay that, since it runs in other processes. Each new executor waits for
-this program, so it imports little.
+container. User code cannot delay that, since it runs in other processes. A byte from the worker is the
+number of a signal for the executor. Each new executor waits for this program, so it imports little.
 """
 
 import array
@@ -86,11 +86,16 @@ def main() -> None:
     for number in files:
         os.close(number)
     worker.sendall(b"\0")
-    while worker.fileno() not in select.select([worker.fileno(), ended], [], [])[0]:
-        os.read(ended, 64)
-        status = status_of(executor)
-        if status is not None:
-            worker.sendall(struct.pack("i", status))
+    while True:
+        if ended in select.select([worker.fileno(), ended], [], [])[0]:
+            os.read(ended, 64)
+            status = status_of(executor)
+            if status is not None:
+                worker.sendall(struct.pack("i", status))
+                break
+        elif request := worker.recv(1):
+            os.kill(executor, request[0])
+        else:
             break
     os._exit(0)
 

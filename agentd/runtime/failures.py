@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import traceback
+from collections.abc import Iterable
+from types import FrameType
 from typing import Any
 
 from .values import Fault
@@ -40,6 +42,22 @@ def trace(error: BaseException) -> str:
     except Exception:  # memory or the stack may be exhausted, or the exception cannot be shown
         return type(error).__name__ + "\n"
     return excerpt(text, _TRACEBACK)
+
+
+def stack_of(frame: FrameType | None) -> str:
+    """Return the traceback of the running call, whose innermost frame is `frame`."""
+    frames = []
+    while frame is not None and frame.f_code.co_filename != _FOLDER + "main.py":
+        frames.append(frame)
+        frame = frame.f_back
+    return format_frames(reversed(frames))
+
+
+def format_frames(frames: Iterable[FrameType]) -> str:
+    """Return a traceback without an exception, and without frames of the executor."""
+    places = [(frame, frame.f_lineno) for frame in frames if not _is_ours(frame.f_code.co_filename)]
+    lines = traceback.StackSummary.extract(iter(places)).format()
+    return excerpt("".join(["Traceback (most recent call last):\n", *lines]), _TRACEBACK)
 
 
 def _is_ours(path: str) -> bool:

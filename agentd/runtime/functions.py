@@ -11,7 +11,7 @@ import types
 import zlib
 from collections.abc import Iterable
 from contextlib import suppress
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from .failures import explain
 from .outputs import PLAIN, Emitter
@@ -20,6 +20,9 @@ from .tasks import MAKE, Task
 from .values import JSON, Fault, Outcome, read_input, write_value
 from .wire import Wire
 
+if TYPE_CHECKING:
+    from .event_loop import EventLoop
+
 _SOURCE = 64 << 10
 """Characters of a function's source that are reported."""
 
@@ -27,15 +30,20 @@ _SOURCE = 64 << 10
 class Python:
     """The loaded module of a processor."""
 
+    is_spent = False
+    """Whether coroutines of a failed call did not end, so that the process must run no other call."""
+
     def __init__(self, setup: dict[str, Any]) -> None:
         note_changes()
         self._overrides: dict[str, str] = setup.get("overrides") or {}
         self._limit = int(setup.get("frame_cap") or 0)
         self._name, _, self._class = str(setup.get("module") or "").partition(":")
+        self._texts: dict[str, Any] = {}
+        """The entries of `linecache` for code without a file."""
         self._module = self._load(setup)
         self._owner = self._instantiate() if self._class else self._module
         self._tasks: dict[str, Task] = {}
-        self._loop: Any = None
+        self._loop: EventLoop | None = None
         self._state: State | None = None
 
     def describe(self, names: Iterable[str]) -> list[dict[str, Any]]:
@@ -46,14 +54,20 @@ class Python:
 
     def run(self, wire: Wire, call: dict[str, Any], body: bytes) -> Outcome:
         """Run one call, and undo what it did to the state of the process."""
+        has_failed = True
         try:
-            return self._run(wire, call, body)
+            outcome = self._run(wire, call, body)
+            has_failed = False
+            return outcome
         finally:
+            if self._loop is not None and not self._loop.end_call(has_failed=has_failed):
+                self._loop, self.is_spent = None, True
             if self._state is not None:
                 self._state.restore()
 
     def reset(self) -> None:
         """Go back to the state in which loading left the process."""
+        linecache.cache.update(self._texts)  # the code of all processors has the same file name
         if self._state is not None:
             self._state.restore()
 
@@ -86,7 +100,9 @@ class Python:
         return Outcome(call.get("content_type", JSON), body, False, routes)
 
     def stop(self) -> None:
-        """Do nothing: functions end with the process."""
+        """Cancel the background tasks of async functions."""
+        if self._loop is not None:
+            self._loop.stop()
 
     def _load(self, setup: dict[str, Any]) -> types.ModuleType:
         if setup["kind"] != "code":
@@ -97,8 +113,14 @@ class Python:
         if setup.get("scratch"):
             folder, module.__file__ = _save(setup["code"], self._name, setup["scratch"])
             sys.path.append(folder)
-        _execute(setup["code"], "<processor code>", module)
+        self._execute(setup["code"], "<processor code>", module)
         return module
+
+    def _execute(self, code: str, filename: str, module: types.ModuleType) -> None:
+        """Run text as part of a module, so that tracebacks can show its lines."""
+        self._texts[filename] = (len(code), None, code.splitlines(True), filename)
+        linecache.cache.update(self._texts)
+        exec(compile(code, filename, "exec", dont_inherit=True), vars(module))
 
     def _instantiate(self) -> Any:
         maker = getattr(self._module, self._class, None)
@@ -117,7 +139,7 @@ class Python:
     def _override(self, name: str) -> Any:
         before = vars(self._module).get(name)
         try:
-            _execute(self._overrides[name], f"<override of {name}>", self._module)
+            self._execute(self._overrides[name], f"<override of {name}>", self._module)
         except Exception as error:
             told = f'the override of "{name}": {type(error).__name__}: {explain(error)}'
             raise Fault("override", told) from error
@@ -145,12 +167,11 @@ class Python:
         return (self._wait(_await(result)) if inspect.isawaitable(result) else result), False
 
     def _wait(self, coroutine: Any) -> Any:
-        if self._loop is None or self._loop.is_closed():
-            import asyncio
+        if self._loop is None or self._loop.is_closed:
+            from .event_loop import EventLoop  # asyncio takes time to load
 
-            self._loop = asyncio.new_event_loop()
-            asyncio.set_event_loop(self._loop)
-        return self._loop.run_until_complete(coroutine)
+            self._loop = EventLoop(self._owner)
+        return self._loop.run(coroutine)
 
 
 async def _await(awaitable: Any) -> Any:
@@ -180,12 +201,6 @@ def _save(code: str, name: str, scratch: str) -> tuple[str, str]:
         output.write(code)
     os.replace(part, file)  # another executor may be importing it
     return folder, file
-
-
-def _execute(code: str, filename: str, module: types.ModuleType) -> None:
-    """Run text as part of a module, so that tracebacks can show its lines."""
-    linecache.cache[filename] = (len(code), None, code.splitlines(True), filename)
-    exec(compile(code, filename, "exec", dont_inherit=True), vars(module))
 
 
 def source_of(function: Any) -> str:

@@ -15,6 +15,8 @@ from .authoring import Unmarked
 from .console import Console
 from .failures import failure_of
 from .functions import Python
+from .interrupts import interrupts
+from .orderly_exit import THREAD_SECONDS, flush_files_at_exit, limit_wait_for_threads
 from .process import die_with, lift, limit_resources
 from .values import JSON, Outcome, encode
 from .wire import BROKEN, DONE, FAILED, READY, ROUTE, SETUP, SHORT_CALL, STOP, Wire
@@ -62,13 +64,20 @@ def answer(
     outcome: Outcome | dict[str, Any]
     started = time.perf_counter()
     try:
-        outcome = source.run(wire, call, body)
+        try:
+            interrupts.is_armed = True
+            if interrupts.error is not None:  # the signal was faster than the call
+                raise interrupts.error
+            outcome = source.run(wire, call, body)
+        finally:
+            interrupts.is_armed = False
     except BaseException as error:
         outcome = failure_of(error)
     duration = time.perf_counter() - started
     console.end()
     if isinstance(outcome, dict):
-        wire.send(FAILED, encode(dict(outcome, id=call_id, duration=round(duration, 6))))
+        outcome.update(id=call_id, duration=round(duration, 6))
+        wire.send(FAILED, encode(dict(outcome, exits=True) if source.is_spent else outcome))
         return
     is_plain = outcome.content_type == JSON and outcome.routes is None and not outcome.generator
     if is_plain and "short" in call:
@@ -91,6 +100,8 @@ def serve(wire: Wire) -> int:
         return 0
     console = Console(wire, int(frame[1].get("output_cap") or _OUTPUT_CAP))
     console.install()
+    interrupts.install(wire)
+    flush_files_at_exit()
     try:
         source = open_source(frame[1])
         tasks = source.describe(frame[1].get("tasks") or ())
@@ -102,6 +113,16 @@ def serve(wire: Wire) -> int:
     version = ".".join(map(str, sys.version_info[:3]))
     ready = {"pid": os.getpid(), "python": version, "tasks": tasks, "short_calls": True}
     wire.send(READY, encode(ready))
+    _run_calls(wire, console, source)
+    wire.keep_open()
+    source.stop()
+    # Threads of an interrupted call are part of it.
+    limit_wait_for_threads(0.0 if interrupts.error else THREAD_SECONDS)
+    return 0
+
+
+def _run_calls(wire: Wire, console: Console, source: Python | Command) -> None:
+    """Run calls until the executor is to exit."""
     route: dict[str, Any] = {}
     while (frame := wire.receive()) is not None and frame[0] != STOP:
         kind, head, body = frame
@@ -110,10 +131,11 @@ def serve(wire: Wire) -> int:
         elif wire.may_begin():
             call = {**route, "id": head[0], "short": head} if kind == SHORT_CALL else head
             answer(wire, console, source, call, body)
-    source.stop()
+            if source.is_spent:
+                break
     if frame is None:
+        source.stop()
         os._exit(0)  # the worker is gone: threads of user code must not keep this process alive
-    return 0
 
 
 def main() -> int:

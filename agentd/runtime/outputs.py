@@ -31,8 +31,11 @@ class Emitter:
 
     async def exhaust_async(self, generator: Any) -> None:
         """Send every value that an async generator yields."""
-        async for value in generator:
-            self._yield(value)
+        try:
+            async for value in generator:
+                self._yield(value)
+        finally:
+            await generator.aclose()  # else its `finally` would run in a later call
 
     def finish(self, result: Any, generator: bool) -> Outcome:
         """Send what the function stored in `plugs` and `output`; return the outcome."""

@@ -114,8 +114,15 @@ class Program:
         deadline = time.monotonic() + seconds
         while not self.has_ended and (left := deadline - time.monotonic()) > 0:
             self.listen(left)
+        with suppress(subprocess.TimeoutExpired):  # it may close its output before other files
+            self._process.wait(max(0.0, deadline - time.monotonic()))
         self.kill()
         return self.has_ended
+
+    def terminate(self) -> None:
+        """Send SIGTERM to the program and all processes of its group."""
+        with suppress(OSError):
+            os.killpg(self._process.pid, signal.SIGTERM)
 
     def kill(self) -> None:
         """Kill the program with all processes of its group."""

@@ -17,6 +17,7 @@ from contextlib import suppress
 from typing import Any, TypeVar
 
 from .failures import excerpt
+from .interrupts import GRACE, interrupts
 from .piping import Program
 from .values import JSON, Fault, Outcome, encode, parse, read_value, write_value
 from .wire import Wire
@@ -24,6 +25,8 @@ from .wire import Wire
 PROTOCOL = "FLOWCTL_ANSWERS"
 _FINISH_SECONDS = 5.0
 """Seconds that a program may run after its last answer, once its input is closed."""
+_EXIT_SECONDS = 0.5
+"""The part of the grace period of an interrupted call that the executor needs to exit."""
 _REMEDY = f"write logs to stderr, or answer with ids (env: {{{PROTOCOL}: ids}})"
 
 _Answer = TypeVar("_Answer")
@@ -35,6 +38,8 @@ class _Unread(Exception):
 
 class Command:
     """The program of a processor; one process serves many calls, one after the other."""
+
+    is_spent = False
 
     def __init__(self, setup: dict[str, Any]) -> None:
         self._command = [str(word) for word in setup.get("command") or ()]
@@ -70,14 +75,22 @@ class Command:
             name = f"{call['id']}.{next(self._ids)}"
             question = _line({"id": name, "input": value})
             answer = self._ask(question, lambda program: self._find_answer(program, name))
-        except BaseException:
-            self.stop()
+        except BaseException as error:
+            if error is interrupts.error and self._program is not None:
+                self._program.terminate()
+                self._finish(self._program, GRACE - _EXIT_SECONDS)
+            self._kill()
             raise
         if "error" in answer:
             raise Fault("command", str(answer["error"]))
         return Outcome(*write_value(answer.get("result"), self._limit))
 
     def stop(self) -> None:
+        """Close the input of the program, and wait for its end."""
+        if self._program is not None:
+            self._finish(self._program)
+
+    def _kill(self) -> None:
         """Kill the program with all processes of its group."""
         program, self._program = self._program, None
         if program is not None:
@@ -89,13 +102,13 @@ class Command:
         try:
             answer = read(program)
         except _Unread:  # it ended after its last answer, and nothing was done for this call
-            self.stop()
+            self._kill()
             return self._ask(question, read)
         self._served += 1
         if self._is_single:
             self._finish(program)
         elif program.unsent:  # it would take the next question for the rest of this one
-            self.stop()
+            self._kill()
         return answer
 
     def _ready(self) -> Program:
@@ -105,7 +118,7 @@ class Command:
             if self._program.text and self._ids is None:
                 self._separate(self._program)
             elif self._program.has_ended:
-                self.stop()
+                self._kill()
         if self._program is None:
             self._program = Program(self._command, self._limit, self._python)
             self._served = 0
@@ -168,12 +181,12 @@ class Command:
         )
         self._finish(program)
 
-    def _finish(self, program: Program) -> None:
+    def _finish(self, program: Program, seconds: float = _FINISH_SECONDS) -> None:
         """Wait for the end of the program, and print the rest of its output."""
         self._program = None
-        if not program.finish(_FINISH_SECONDS):
+        if not program.finish(seconds):
             sys.stderr.write(
-                f"flowctl: the program was killed: it did not end within {_FINISH_SECONDS:g} s "
+                f"flowctl: the program was killed: it did not end within {seconds:g} s "
                 "after its input was closed\n"
             )
         if program.text:

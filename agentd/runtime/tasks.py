@@ -14,6 +14,13 @@ from .wire import EMIT
 OFFERED = ("plugs", "output", "routes", "context", "emit")
 """Parameters with these names are filled by the executor, never from the input."""
 
+_SIGNATURE: dict[str, Any] = {}
+if sys.version_info >= (3, 14):
+    from annotationlib import Format
+
+    # Annotations may name types that are imported only under TYPE_CHECKING.
+    _SIGNATURE["annotation_format"] = Format.FORWARDREF
+
 
 class Task:
     """A function, and how its parameters are filled."""
@@ -57,7 +64,7 @@ class Task:
 
 def _parameters(function: Callable[..., Any]) -> list[inspect.Parameter]:
     try:
-        return list(inspect.signature(function).parameters.values())
+        return list(inspect.signature(function, **_SIGNATURE).parameters.values())
     except (TypeError, ValueError):  # some functions written in C have no signature
         return [inspect.Parameter("args", inspect.Parameter.VAR_POSITIONAL)]
 

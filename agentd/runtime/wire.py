@@ -12,7 +12,7 @@ from typing import Any
 from .values import scan
 
 SETUP, CALL, STOP, ROUTE, SHORT_CALL = 1, 2, 3, 4, 5
-READY, BROKEN, OUTPUT, YIELD, DONE, FAILED, EMIT = 10, 11, 12, 13, 14, 15, 16
+READY, BROKEN, OUTPUT, YIELD, DONE, FAILED, EMIT, INTERRUPTED = 10, 11, 12, 13, 14, 15, 16, 17
 
 FRAME = struct.Struct(">BII")
 """Kind, bytes of the head, bytes of the body."""
@@ -55,6 +55,10 @@ class Wire:
     def may_begin(self) -> bool:
         """Wait for the permit of the received call; False if the worker has recalled it."""
         return self._permits < 0 or os.read(self._permits, 1) == b"R"
+
+    def keep_open(self) -> None:
+        """Keep the socket open until the process has ended: the worker then kills what is left."""
+        os.dup(self._socket.fileno())
 
     def close(self) -> None:
         """Close the socket: a forked child must not write to it."""

@@ -89,6 +89,7 @@ class AssignmentWatcher:
         self._declared: list[QueueSpec] = []
         self._tasks: tuple[Task, ...] | None = None
         self._is_notified = is_notified
+        self._is_abandoned = False
         self._alone = 0.0
         """Seconds without a heartbeat of the agent, counting only time in which this worker ran."""
         self._ticked = control.clock.monotonic()
@@ -112,8 +113,9 @@ class AssignmentWatcher:
 
     def tick(self) -> None:
         """Check for changes; errors are reported, never raised."""
-        if self._is_orphan():
+        if not self._is_abandoned and self._is_orphan():
             log.warning("no heartbeat of the agent for %.0f s", ORPHAN_AFTER)
+            self._is_abandoned = True
             self._assign(None)
         try:
             self._prepare_once()

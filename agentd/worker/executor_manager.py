@@ -1,4 +1,4 @@
-"""Manages the executors: gives them calls, reads their frames, kills those that are late.
+"""Manages the executors: gives them calls, reads their frames, interrupts those that are late.
 
 Outcomes are passed to `ExecutorCallbacks`; nothing is recorded or acknowledged here.
 """
@@ -9,21 +9,26 @@ import logging
 import selectors
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
+from functools import partial
 from math import inf
 from operator import attrgetter
 from typing import Any
 
+from agentd.runtime.interrupts import CANCEL, DUMP_STACK, GRACE, TIMEOUT
 from agentd.worker.active_call import ActiveCall
 from agentd.worker.batches import Commit
 from agentd.worker.ended_calls import EndedCalls
 from agentd.worker.executors import Executor, Phase
 from agentd.worker.frames import Frame, Kind
+from agentd.worker.interruption import DUMP_SECONDS, Interruption
 from agentd.worker.launch import reap_orphans
 from agentd.worker.outcomes import (
     cancelled,
     crashed,
+    cut_short,
     done,
     handle_frame,
+    log_idle_output,
     take_output,
     timed_out,
     too_many_outputs,
@@ -72,7 +77,6 @@ class ExecutorManager:
         self._selector = selector
         self._callbacks = callbacks
         self._clock = clock
-        self._closing = False
         self._window = 0
         self._ended = EndedCalls()
 
@@ -181,7 +185,7 @@ class ExecutorManager:
         return due
 
     def maintain(self, limit: float) -> None:
-        """Kill late executors, adjust the pool and reap orphaned processes."""
+        """End late calls and executors, adjust the pool and reap orphaned processes."""
         self.end_late(limit)
         self._replace_oversized()
         self._adjust_pool()
@@ -191,14 +195,48 @@ class ExecutorManager:
         """Time out calls that run longer than `limit` seconds (0: no limit), and stuck starts."""
         now = self._clock.monotonic()
         for executor in self.pool:
-            if limit and executor.calls and now - executor.calls[0].started >= limit:
-                self._abort(executor, timed_out(executor.calls[0], limit, self._clock))
+            if executor.interruption:
+                self._end_grace(executor, executor.interruption, now)
+            elif limit and executor.calls and now >= executor.calls[0].started + limit:
+                self._interrupt(executor, TIMEOUT, partial(timed_out, limit=limit))
         for executor in self.pool.late(now):
             log.error("executor %d did not start in time", executor.number)
             executor.kill()
         for executor in self.pool.lingering(now):
-            log.warning("killing executor %d: threads of its code did not end", executor.number)
+            log.warning("killing executor %d: it did not exit in time", executor.number)
             executor.kill()
+
+    def timeout_due(self, limit: float) -> float:
+        """Return when the next running call exceeds `limit` seconds."""
+        starts = (e.calls[0].started for e in self.pool.working() if not e.interruption)
+        return min(starts, default=inf) + limit
+
+    def _interrupt(self, executor: Executor, number: int, outcome: Callable[..., CallEnd]) -> None:
+        """Raise an exception in the running call; `outcome` is reported when its executor has ended."""
+        if executor.interruption:
+            return
+        if behind := executor.recall():
+            self._callbacks.returned(behind)
+        if len(executor.calls) > 1:  # the next call has started, so the outcome is on its way
+            return
+        make_outcome = partial(outcome, executor.calls[0], clock=self._clock)
+        executor.interruption = Interruption(make_outcome, self._clock.monotonic() + GRACE)
+        executor.phase = Phase.INTERRUPTED
+        executor.send_signal(number)
+        # The exception may leave the code in any state, so the executor runs no other call.
+        executor.send(Kind.STOP, {})
+        self.pool.flush(executor)
+
+    def _end_grace(self, executor: Executor, interruption: Interruption, now: float) -> None:
+        """Kill an interrupted executor that has not ended in time."""
+        if now < interruption.deadline:
+            return
+        if interruption.traceback or interruption.is_dump_requested:
+            log.warning("killing executor %d: its interrupted call did not end", executor.number)
+            executor.kill()
+        else:
+            interruption.is_dump_requested, interruption.deadline = True, now + DUMP_SECONDS
+            executor.send_signal(DUMP_STACK)
 
     def _replace_oversized(self) -> None:
         """Kill idle executors that exceed their memory limit."""
@@ -222,17 +260,23 @@ class ExecutorManager:
         """Cancel the running calls that match, and recall those that wait behind others."""
         for executor in self.pool:
             if executor.calls and matches(executor.calls[0].message):
-                self._abort(executor, cancelled(executor.calls[0], self._clock))
+                self._interrupt(executor, CANCEL, cancelled)
             elif any(matches(item.message) for item in executor.calls):
                 self._callbacks.returned(executor.recall())
 
+    def cut_short(self) -> None:
+        """Interrupt all running calls, so that they run again."""
+        for executor in self.pool.working():
+            self._interrupt(executor, CANCEL, cut_short)
+
     def close(self) -> None:
-        """Kill every executor with all its processes."""
-        self._closing = True
+        """Kill the remaining executors with all their processes."""
         self._report_ended(self._clock.monotonic())
         for executor in self.pool:
             executor.kill()
-            self.pool.remove_dead(executor)
+            _, left = self.pool.remove_dead(executor)
+            if left and executor.interruption:
+                self._callbacks.ended([(left[0], executor.interruption.outcome())])
 
     def _read_frames(self, executor: Executor) -> None:
         try:
@@ -250,7 +294,7 @@ class ExecutorManager:
             self._drain(executor, stream)
         calls, clock = executor.calls, self._clock
         for frame in frames:
-            if frame.kind is _DONE and calls:
+            if frame.kind is _DONE and calls and not executor.interruption:
                 ended.append(self._finish(executor, done(calls[0], frame, clock)))
             else:
                 self._handle_frame(executor, frame, ended)
@@ -276,10 +320,32 @@ class ExecutorManager:
         elif frame.kind is Kind.BROKEN:
             executor.phase = Phase.BROKEN
             self._report_start_failure(executor.mask.hide(_reason(frame.head)))
-        elif executor.calls and (outcome := handle_frame(executor.calls[0], frame, self._clock)):
+        elif frame.kind is Kind.OUTPUT and not (frame.head.get("id") and executor.calls):
+            stream, text = str(frame.head.get("stream")), frame.body.decode(errors="replace")
+            log_idle_output(stream, executor.idle_output(stream).feed(text))
+        elif executor.calls:
+            self._handle_call_frame(executor, frame, ended)
+
+    def _handle_call_frame(
+        self, executor: Executor, frame: Frame, ended: list[tuple[ActiveCall, CallEnd]]
+    ) -> None:
+        if executor.interruption and frame.kind is Kind.INTERRUPTED:
+            executor.interruption.traceback = executor.mask.hide(str(frame.head["traceback"]))
+        elif executor.interruption and frame.kind in (Kind.DONE, Kind.FAILED):
+            pass  # also a function that caught the exception has failed
+        elif outcome := handle_frame(executor.calls[0], frame, self._clock):
+            if frame.head.get("exits"):
+                self._replace_spent(executor)
             ended.append(self._finish(executor, outcome))
-        elif executor.calls and (outcome := too_many_outputs(executor.calls[0], self._clock)):
+        elif outcome := too_many_outputs(executor.calls[0], self._clock):
             self._abort(executor, outcome)
+
+    def _replace_spent(self, executor: Executor) -> None:
+        """Retire an executor that exits after its running call, and return the calls behind that."""
+        log.warning("replacing executor %d: tasks of a failed call did not end", executor.number)
+        executor.phase = Phase.RETIRING
+        if behind := executor.recall():
+            self._callbacks.returned(behind)
 
     def _finish(self, executor: Executor, outcome: CallEnd) -> tuple[ActiveCall, CallEnd]:
         item = executor.calls.popleft()
@@ -296,7 +362,7 @@ class ExecutorManager:
         item = executor.calls.popleft()
         behind = list(executor.calls)
         executor.calls.clear()
-        executor.phase = Phase.BROKEN
+        executor.phase, executor.interruption = Phase.BROKEN, None
         executor.kill()
         if behind:
             self._callbacks.returned(behind)
@@ -305,10 +371,14 @@ class ExecutorManager:
     def _on_exit(self, executor: Executor) -> None:
         for stream in executor.readable_streams():
             self._drain(executor, stream)
+        for stream in ("stdout", "stderr"):
+            log_idle_output(stream, executor.idle_output(stream).finish())
         was, call = executor.phase, next(iter(executor.calls), None)
         is_oversized = executor.memory.was_enforced(call)
         status, left = self.pool.remove_dead(executor)
-        if left:
+        if left and executor.interruption:
+            self._callbacks.ended([(left[0], executor.interruption.outcome())])
+        elif left:
             log.warning("executor %d ended with %d in a call", executor.number, status)
             outcome = (
                 executor.memory.outcome(left[0], self._clock)
@@ -318,7 +388,7 @@ class ExecutorManager:
             if left[1:]:
                 self._callbacks.returned(left[1:])
             self._callbacks.ended([(left[0], outcome)])
-        elif was is Phase.STARTING and not self._closing:
+        elif was is Phase.STARTING:
             self._report_start_failure(
                 f"the code cannot be loaded: {executor.memory.reason()}"
                 if is_oversized
@@ -349,16 +419,12 @@ class ExecutorManager:
         if number not in self._selector.get_map():
             return
         text = executor.drain(number)
-        if text == "":
-            return
-        if text and executor.calls:
-            take_output(executor.calls[0], stream, text)
-            return
-        idle = executor.idle_output(number)
         if text is None:
             self._selector.unregister(number)
-        if shown := idle.finish() if text is None else idle.feed(text):
-            log.info("%s", shown.rstrip(), extra={"stream": stream})
+        elif text and executor.calls:
+            take_output(executor.calls[0], stream, text)
+        elif text:
+            log_idle_output(stream, executor.idle_output(stream).feed(text))
 
 
 def _reason(head: dict[str, Any]) -> str:

@@ -16,6 +16,7 @@ from agentd.containers.launch import ContainedExecutor
 from agentd.gpu_assignments import AssignedGpus
 from agentd.worker.active_call import ActiveCall
 from agentd.worker.frames import Frame, Kind, Reader, pack
+from agentd.worker.interruption import Interruption
 from agentd.worker.launch import Launched, find_group
 from agentd.worker.masking import NO_SECRETS, Mask, MaskedStream
 from agentd.worker.memory import MemoryMonitor
@@ -35,6 +36,7 @@ class Phase(StrEnum):
     STARTING = "starting"  # imports the user's module
     READY = "ready"
     RETIRING = "retiring"  # finishes its calls, then stops
+    INTERRUPTED = "interrupted"  # its call cleans up, then it stops
     BROKEN = "broken"  # could not import; exits
 
 
@@ -47,6 +49,8 @@ class Executor:
     """Whether frames wait until its socket has room."""
     reads_short_calls = False
     """Whether it knows ROUTE and SHORT_CALL; after a downgrade, a worker starts older executors."""
+    interruption: Interruption | None = None
+    """Set when its running call was interrupted."""
     _route: Route | None = None
     _input = ("", False)
     """With `_route`, what the last ROUTE frame described: content type, and whether it is named."""
@@ -74,7 +78,7 @@ class Executor:
             stream: getincrementaldecoder("utf-8")("replace")
             for stream in (self.stdout, self.stderr)
         }
-        self._idle_output: dict[int, MaskedStream] = {}
+        self._idle_output: dict[str, MaskedStream] = {}
         self.socket.setblocking(False)
         self.memory = MemoryMonitor(self._process, memory)
         self.phase, self.since = Phase.STARTING, now
@@ -164,9 +168,13 @@ class Executor:
             return None
         return self._decoders[stream].decode(data) if data else None
 
-    def idle_output(self, stream: int) -> MaskedStream:
-        """Return the filter for text that arrives from an output pipe while no call runs."""
+    def idle_output(self, stream: str) -> MaskedStream:
+        """Return the filter for text that is printed while no call runs."""
         return self._idle_output.setdefault(stream, self.mask.stream())
+
+    def send_signal(self, number: int) -> None:
+        """Send a signal to it, but not to the processes that it started."""
+        self._process.send_signal(number)
 
     def kill(self) -> None:
         """Kill it with all processes it started."""

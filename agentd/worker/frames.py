@@ -40,6 +40,8 @@ class Kind(IntEnum):
     DONE = 14
     FAILED = 15
     EMIT = 16
+    INTERRUPTED = 17
+    """Where the call was when it received the signal of a timeout or a cancellation."""
 
 
 _KINDS = {kind.value: kind for kind in Kind}

@@ -61,6 +61,11 @@ class Launched(NamedTuple):
         """Kill it with all processes it started."""
         kill_group(self.process.pid, self.token)
 
+    def send_signal(self, number: int) -> None:
+        """Send a signal to the executor alone; its pid stays valid until `reap`."""
+        with suppress(OSError):
+            os.kill(self.process.pid, number)
+
     def reap(self) -> int:
         """Kill what is left, and return its exit status."""
         self.end()

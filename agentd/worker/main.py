@@ -12,6 +12,7 @@ from collections.abc import Callable
 from contextlib import ExitStack
 
 from agentd.worker.identity import Identity, read_identity
+from agentd.worker.shutdown import CUT_SIGNAL
 from agentd.worker.worker import Worker
 from flowctl.errors import FlowError
 from flowctl.hardening import hide, keep_capabilities
@@ -51,7 +52,8 @@ def run(begin: Begin) -> int:
             control = control or stack.enter_context(open_control(settings, name=identity.worker))
             core = Worker(control, identity)
             for number in (signal.SIGTERM, signal.SIGINT):
-                signal.signal(number, lambda _number, _frame: core.stop())
+                signal.signal(number, lambda _number, _frame: core.shutdown.begin())
+            signal.signal(CUT_SIGNAL, lambda _number, _frame: core.shutdown.cut_short())
             return core.run()
     except FlowError as error:
         logging.getLogger(__name__).error("%s %s", error, error.remedy)

@@ -90,6 +90,20 @@ def cancelled(item: ActiveCall, clock: Clock) -> CallEnd:
     return _ended(item, Failure(type="cancelled", message="cancelled by a user"), clock)
 
 
+def cut_short(item: ActiveCall, clock: Clock) -> CallEnd:
+    """Return the outcome of a call whose worker ended without waiting for it."""
+    failure = Failure(
+        type="interrupted", message="its worker was stopped before the call had ended"
+    )
+    return _ended(item, failure, clock)
+
+
+def log_idle_output(stream: str, text: str) -> None:
+    """Log what the code printed while no call ran."""
+    for line in text.splitlines():
+        log.info("%s", line, extra={"stream": stream})
+
+
 def take_output(item: ActiveCall, stream: str, text: str, omitted: int = 0) -> None:
     """Store printed text for the record of a call, and log complete lines.
 

@@ -38,6 +38,7 @@ class Pool:
         """Ended executors that left processes, which may still use their GPUs."""
         self.is_waiting = False
         """Whether an executor cannot start because its GPUs are still in use."""
+        self._is_stopped = False
 
     def __iter__(self) -> Iterator[Executor]:
         """Iterate over the living executors."""
@@ -46,6 +47,10 @@ class Pool:
     def __contains__(self, executor: Executor) -> bool:
         """Return whether an executor was not removed yet."""
         return executor.number in self._executors
+
+    def has_executors(self) -> bool:
+        """Return whether any executor is alive."""
+        return bool(self._executors)
 
     def serving(self) -> list[Executor]:
         """Return the executors that accept calls."""
@@ -62,6 +67,8 @@ class Pool:
 
     def adjust(self, now: float) -> None:
         """Start missing executors and retire surplus ones."""
+        if self._is_stopped:
+            return
         current = [e for e in self if e.phase in (Phase.STARTING, Phase.READY)]
         surplus = max(0, len(current) - self.size)
         for executor in sorted(current, key=lambda e: len(e.calls))[:surplus]:
@@ -70,7 +77,8 @@ class Pool:
             return
         self._leaving = [executor for executor in self._leaving if not executor.release_gpus()]
         # After a failure start one first: a broken import must not cause many failing starts.
-        missing = self.size - len(current)
+        # The next call must not run beside one that still cleans up.
+        missing = self.size - len(current) - sum(e.phase is Phase.INTERRUPTED for e in self)
         count = min(missing, 1) if self.failures else missing
         self.is_waiting = not all(self._start(now) for _ in range(count))
 
@@ -91,6 +99,16 @@ class Pool:
         for executor in self:
             if executor.phase in (Phase.STARTING, Phase.READY):
                 self.retire(executor)
+
+    def stop(self) -> None:
+        """Retire all executors and start no others; those that have not loaded the code are killed."""
+        self._is_stopped = True
+        for executor in self:
+            if executor.phase is Phase.READY:
+                self.retire(executor)
+            elif executor.phase in (Phase.STARTING, Phase.BROKEN):
+                executor.kill()
+                self.remove_dead(executor)
 
     def choose(self, ahead: int, now: float, packed: int) -> Executor | None:
         """Return the least loaded executor that may receive another call, or None.
@@ -122,7 +140,7 @@ class Pool:
         return [e for e in self if e.phase is Phase.STARTING and now - e.since > START_LIMIT]
 
     def lingering(self, now: float) -> list[Executor]:
-        """Return the executors that were stopped but do not exit, held by threads of user code."""
+        """Return the executors that were stopped but do not exit, held by the user's code."""
         free = [e for e in self if e.phase is Phase.RETIRING and not e.calls]
         for executor in free:
             executor.free_since = min(executor.free_since, now)

@@ -1,38 +1,46 @@
-"""When a worker that is to end stops waiting for its running calls."""
+"""How a worker ends: after its running calls, however long they take, unless it is to cut them short."""
 
 from __future__ import annotations
 
+import signal
 from collections.abc import Callable
 from math import inf
 
-from agentd.worker_timeouts import current
+from agentd.runtime.interrupts import GRACE
 from flowctl.clock import Clock
 
-DRAIN_SECONDS = current().drain_timeout
+CUT_SIGNAL = signal.SIGUSR1
+"""Makes a worker interrupt its calls and end; it kills a worker of an earlier release."""
+CUT_SECONDS = GRACE + 2.0
+"""Seconds after that signal at which the remaining executors are killed."""
 
 
 class Shutdown:
-    """`on_change` is called whenever the worker is told to end, perhaps in a signal handler."""
+    """`on_change` is called at each request to end, perhaps in a signal handler."""
 
     def __init__(self, clock: Clock, on_change: Callable[[], None]) -> None:
         self._clock, self._on_change = clock, on_change
-        self._deadline, self._was_requested = inf, False
+        self._deadline = inf
+        self.has_begun = False
+        """Whether the worker is to end."""
 
     @property
-    def has_begun(self) -> bool:
-        """Whether the worker is to end."""
+    def is_cut_short(self) -> bool:
+        """Whether running calls are to be interrupted."""
         return self._deadline < inf
 
-    def begin(self, seconds: float = DRAIN_SECONDS) -> None:
-        """End the worker when its calls have ended, at the latest after these seconds."""
-        self._deadline = min(self._deadline, self._clock.monotonic() + seconds)
+    def begin(self) -> None:
+        """End the worker after its calls; a repeated request changes nothing."""
+        if not self.has_begun:
+            self.has_begun = True
+            self._on_change()
+
+    def cut_short(self) -> None:
+        """End the worker without waiting for the results of its calls."""
+        self.has_begun = True
+        self._deadline = min(self._deadline, self._clock.monotonic() + CUT_SECONDS)
         self._on_change()
 
-    def request(self) -> None:
-        """Begin on request from outside; a second request does not wait for calls."""
-        self.begin(0.0 if self._was_requested else DRAIN_SECONDS)
-        self._was_requested = True
-
-    def is_complete(self, has_calls: Callable[[], object]) -> bool:
+    def is_complete(self, has_executors: Callable[[], bool]) -> bool:
         """Return whether the worker ends now."""
-        return self.has_begun and (self._clock.monotonic() >= self._deadline or not has_calls())
+        return self.has_begun and (self._clock.monotonic() >= self._deadline or not has_executors())

@@ -128,6 +128,7 @@ class StatusReporter:
                 failed=self._failed,
                 at=view.at,
                 executor_pids=view.pids,
+                is_idle=self.is_idle,
             ),
         )
 
@@ -147,7 +148,7 @@ class StatusReporter:
         said = msgspec.structs.replace(status, at=0.0)
         if said == self._said and status.at - self._at < REPEAT:
             return
-        is_news = self._said is None or _visible(said) != _visible(self._said)
+        is_news = self._said is None or said.is_news_after(self._said)
         self._said, self._at = said, status.at
         try:
             write_atomically(Path(self._path), msgspec.json.encode(status), is_durable=False)
@@ -172,8 +173,3 @@ class StatusReporter:
         if view.is_paused:
             return WorkerStatus.PAUSED
         return WorkerStatus.RUNNING if view.serving and view.is_assigned else WorkerStatus.STARTING
-
-
-def _visible(status: WorkerReport) -> tuple[object, ...]:
-    """Return the fields whose change users wait for; the counters change all the time."""
-    return status.status, status.executors, status.reason, status.generation, status.restarts

@@ -54,7 +54,7 @@ COMMIT_SECONDS = 30.0
 
 
 class Worker:
-    """Holds the calls of this worker; only `stop` may be used by other threads."""
+    """Holds the calls of this worker; only `shutdown` may be used by other threads."""
 
     def __init__(self, control: Control, identity: Identity) -> None:
         self._clock, self._identity = control.clock, identity
@@ -90,8 +90,8 @@ class Worker:
         self._is_crowded = False
         """Whether calls with complete gathers wait while every executor is in a long call."""
         self._tasks: tuple[Task, ...] = ()
-        self._shutdown = Shutdown(self._clock, self._tick_now)
-        self._next_tick, self._recall_at, self._prefetch = 0.0, inf, 0
+        self.shutdown = Shutdown(self._clock, self._tick_now)
+        self._next_tick, self._recall_at, self._timeout_at, self._prefetch = 0.0, inf, inf, 0
         self._watcher = AssignmentWatcher(
             control,
             identity,
@@ -117,10 +117,6 @@ class Worker:
             self._consumer,
         )
 
-    def stop(self) -> None:
-        """Finish running calls, return the others, then exit; a second call exits at once."""
-        self._shutdown.request()
-
     def _tick_now(self) -> None:
         self._next_tick = 0.0
         self._wakeup.ring()
@@ -129,7 +125,7 @@ class Worker:
         """Serve until stopped; return the exit status."""
         self._report()
         self._committer.start()
-        while not self._shutdown.is_complete(self._executors.running):
+        while not self.shutdown.is_complete(self._executors.pool.has_executors):
             self._run_once()
         self._close()
         return 0
@@ -145,7 +141,7 @@ class Worker:
                 self._executors.handle_events(key.data[0], key.data[1], events)
         self._inbox.run_posted()
         self._proceed()
-        if self._clock.monotonic() >= self._next_tick:
+        if self._clock.monotonic() >= min(self._next_tick, self._timeout_at):
             self._tick()
 
     def _after_other_thread(self) -> float:
@@ -164,7 +160,8 @@ class Worker:
         """Return when there is something to do without an event."""
         times = [self._next_tick, self._recall_at, self._consumer.acks_due]
         if limit := self._timeout():
-            times += [item.started + limit for item in self._executors.running()]
+            self._timeout_at = self._executors.timeout_due(limit)
+            times.append(self._timeout_at)
         if self._ready and (wait := self._rate.wait(now := self._clock.monotonic())):
             times.append(now + wait)
         return min(times)
@@ -208,7 +205,7 @@ class Worker:
         self._assignment = assignment
         if assignment is None:
             log.info("the deployment was deleted")
-            self._shutdown.begin()  # no `stop`: that of its agent would be the second
+            self.shutdown.begin()
             return
         self._triage.assign(assignment)
         self._builtin.assign(assignment.processor.spec, assignment.sockets)
@@ -250,7 +247,7 @@ class Worker:
         return make_executor(self._setup, self._identity, number, now)
 
     def _timeout(self) -> float:
-        return self._assignment.processor.spec.timeout if self._assignment else 0.0
+        return self._setup.processor.spec.timeout if self._setup else 0.0
 
     # Deliveries
 
@@ -275,7 +272,7 @@ class Worker:
     def _run_step(self, previous: ActiveCall, step: Outgoing) -> bool:
         """Accept the next step of a canvas without the broker, if it can start at once."""
         now = self._clock.monotonic()
-        if not self._prefetch or self._ready or self._shutdown.has_begun or self._rate.wait(now):
+        if not self._prefetch or self._ready or self.shutdown.has_begun or self._rate.wait(now):
             return False
         may_follow = eager_steps.may_follow(previous, self._executors, now)
         if item := self._triage.eager(step, self._in_flight) if may_follow else None:
@@ -333,6 +330,11 @@ class Worker:
     def _tick(self) -> None:
         now = self._clock.monotonic()
         self._next_tick = now + (IDLE_TICK if self._executors.pool.is_idle else TICK)
+        self._timeout_at = inf
+        if self.shutdown.has_begun:
+            self._executors.pool.stop()
+        if self.shutdown.is_cut_short:
+            self._executors.cut_short()
         self._executors.maintain(self._timeout())
         self._set_prefetch()
         begun, claims = self._long_calls.due(self._executors.running(), now)
@@ -342,16 +344,20 @@ class Worker:
         if begun or claims or told:
             self._committer.begin(begun, claims, told)
         self._report()
+        if not self.shutdown.has_begun:
+            self._end_if_idle(now)
+
+    def _end_if_idle(self, now: float) -> None:
         # The next worker could run a call at once, so this one must be allowed to do so.
         is_busy = self._in_flight or not self._executors.pool.is_idle or self._rate.wait(now)
         if self._idle.is_over(self._assignment, is_free=not (is_busy or self._reporter.trouble)):
             self._reporter.is_idle = True
-            self._shutdown.begin()
+            self.shutdown.begin()
 
     def _set_prefetch(self) -> None:
         mine = self._assignment
         closed = mine is None or mine.processor.closed or is_paused(mine)
-        is_ending = self._shutdown.has_begun
+        is_ending = self.shutdown.has_begun
         idle = self._handover.check() or closed or is_ending or bool(self._reporter.reason)
         stuck, running = self._executors.is_stuck(), self._executors.running()
         # A claimed call is acknowledged, so the broker does not count it, though its executor is busy.
@@ -374,7 +380,7 @@ class Worker:
 
     def _report(self) -> None:
         now, pool = self._clock.monotonic(), self._executors.pool
-        is_draining = self._shutdown.has_begun
+        is_draining = self.shutdown.has_begun
         self._reporter.write(snapshot(pool, self._assignment, now, is_draining=is_draining))
 
     def _set_error(self, source: str, why: str) -> None:

@@ -11,10 +11,10 @@ from flowctl.cli.batch import existing, for_each
 from flowctl.cli.completion import complete_agent
 from flowctl.cli.lazy import command_app
 from flowctl.cli.output import say, show_done
-from flowctl.cli.parameters import Yes
+from flowctl.cli.parameters import Interrupt, Yes
 from flowctl.cli.session import session_of
 from flowctl.model.fleet import Agent
-from flowctl.services import fleet, operations
+from flowctl.services import fleet, running_calls
 from flowctl.views.table import builtin
 
 app = command_app(group=True)
@@ -35,7 +35,15 @@ def _add(verb: str, text: str) -> None:
 
 _add("drain", "Stop placing new workers on agents; their workers stay (like `kubectl cordon`).")
 _add("resume", "Resume drained agents.")
-_add("stop", "Stop agents and their workers; the scheduler moves their work to other agents.")
+
+
+@app.command(name="stop", epilog="flowctl agent stop host1")
+def stop(ctx: typer.Context, names: Names, force: Interrupt = False) -> None:
+    """Stop agents and their workers; the scheduler moves their work to other agents.
+
+    Running calls finish first, however long they take.
+    """
+    request_agents(ctx, names, "stop", force=force)
 
 
 @app.command(name="rm", epilog="flowctl agent rm host1")
@@ -61,14 +69,16 @@ def rm(
         for_each(names, one)
 
 
-def request_agents(ctx: typer.Context, names: list[str], verb: str) -> None:
+def request_agents(ctx: typer.Context, names: list[str], verb: str, *, force: bool = False) -> None:
     """Drain, resume or stop agents, and print the expected effect."""
-    session, operation = session_of(ctx), operations.find(verb, "agent")
+    session = session_of(ctx)
     with session.control() as control:
 
         def one(name: str) -> None:
-            found: Agent = operation.run(control, name, "")
+            found: Agent = running_calls.request(control, verb, "agent", name, force=force)
             show_done(session.flags, "agent", name, fleet.expected(found), builtin(found))
+            if not force and (awaited := running_calls.awaited(control, verb, "agent", name)):
+                say(session.flags, awaited)
 
         for_each([_bare(name) for name in names], one)
 

@@ -6,6 +6,9 @@ import contextlib
 import signal
 import sys
 import threading
+from collections.abc import Callable
+from functools import partial
+from itertools import chain
 from typing import Annotated
 
 import typer
@@ -14,12 +17,13 @@ from flowctl.cli import exit_codes
 from flowctl.cli.flags import OutputFormat
 from flowctl.cli.lazy import command_app
 from flowctl.cli.output import say, show_object
+from flowctl.cli.parameters import Interrupt
 from flowctl.cli.session import Session, session_of
-from flowctl.errors import Refused
+from flowctl.errors import FlowError, Refused
 from flowctl.formatting import plural
 from flowctl.model.states import Desired
 from flowctl.model.synonyms import option
-from flowctl.services import fleet, local_daemons
+from flowctl.services import fleet, local_daemons, running_calls
 from flowctl.services.control import Control
 from flowctl.views.table import builtin
 
@@ -118,17 +122,48 @@ def _stay(members: list[local_daemons.Member]) -> None:
                 )
 
 
+def _reporter(
+    session: Session, members: list[local_daemons.Member], remedy: str
+) -> Callable[[], None]:
+    """Return a function that prints the calls that these daemons wait for, whenever they change."""
+    agents, shown = [member.name for member in members if member.program == "agentd"], ""
+    is_readable = True
+
+    def report() -> None:
+        nonlocal shown, is_readable
+        if not is_readable:
+            return
+        try:
+            with session.control() as control:
+                found = [running_calls.workers_of(control, "agent", name) for name in agents]
+                calls = running_calls.describe(control, list(chain.from_iterable(found)))
+        except FlowError:  # daemons stop without their database, too
+            calls, is_readable = "running calls, if there are any", False
+        if calls and calls != shown:
+            say(session.flags, f"waiting for {calls}; to interrupt, {remedy}")
+        shown = calls
+
+    return report
+
+
 def _stop(session: Session, control: Control, members: list[local_daemons.Member]) -> None:
-    say(session.flags, "stopping; waiting up to 30 s for running calls")
+    say(session.flags, "stopping after the running calls")
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
-    killed = local_daemons.stop(session.settings.paths, members, control.clock)
+    stop = partial(local_daemons.stop, session.settings.paths, members, control.clock)
+    try:
+        killed = stop(on_wait=_reporter(session, members, "press Ctrl-C"))
+    except KeyboardInterrupt:
+        killed = stop(force=True)
     for member in killed:
         say(session.flags, f"{member.program} {member.name} did not stop and was killed")
 
 
 @down_app.command(name="down", epilog="flowctl down")
-def down(ctx: typer.Context) -> None:
-    """Stop the daemons started by `flowctl up`; networks, queues and results are kept."""
+def down(ctx: typer.Context, force: Interrupt = False) -> None:
+    """Stop the daemons started by `flowctl up`; networks, queues and results are kept.
+
+    Running calls finish first, however long they take.
+    """
     from flowctl.clock import SystemClock
 
     session = session_of(ctx)
@@ -139,7 +174,8 @@ def down(ctx: typer.Context) -> None:
             local_daemons.record_file(paths).unlink()
         say(session.flags, "no daemons are running")
         return
-    killed = local_daemons.stop(paths, members, SystemClock())
+    report = (lambda: None) if force else _reporter(session, members, "run: flowctl down --force")
+    killed = local_daemons.stop(paths, members, SystemClock(), force=force, on_wait=report)
     names = ", ".join(member.name for member in members)
     say(session.flags, f"stopped {names}")
     if killed:

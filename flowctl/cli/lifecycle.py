@@ -17,13 +17,13 @@ from flowctl.cli.completion import complete_processor, complete_worker
 from flowctl.cli.lazy import command_app
 from flowctl.cli.networks import request_networks
 from flowctl.cli.output import say, show_done
-from flowctl.cli.parameters import Processors, Timeout, Wait, Yes, seconds
+from flowctl.cli.parameters import Interrupt, Processors, Timeout, Wait, Yes, seconds
 from flowctl.cli.session import Session, session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.fleet import Worker
 from flowctl.model.flow import Processor
 from flowctl.model.states import Desired
-from flowctl.services import fleet, health, locks, operations
+from flowctl.services import fleet, health, locks, operations, running_calls
 from flowctl.services.control import Control
 from flowctl.views.kinds import address, is_kind, kind_of
 from flowctl.views.table import builtin
@@ -48,17 +48,32 @@ def _verb(verb: str, example: str, text: str, done: Done = _state) -> typer.Type
         for operation in operations.OPERATIONS
     )
 
-    @app.command(name=verb, epilog=example, help=text)
+    def request(
+        ctx: typer.Context, names: list[str], wait: bool, timeout: str, force: bool
+    ) -> None:
+        if is_for_agents and (agents := _agents(names)):
+            request_agents(ctx, agents, verb, force=force)
+        elif names[0] == "network" and len(names) > 1:  # `network/price` is a processor
+            request_networks(ctx, names[1:], verb, wait=wait, timeout=timeout, force=force)
+        else:
+            _act(ctx, names, verb, done, wait=wait, timeout=timeout, force=force)
+
     def run(
         ctx: typer.Context, names: Processors, wait: Wait = False, timeout: Timeout = ""
     ) -> None:
-        if is_for_agents and (agents := _agents(names)):
-            request_agents(ctx, agents, verb)
-        elif names[0] == "network" and len(names) > 1:  # `network/price` is a processor
-            request_networks(ctx, names[1:], verb, wait=wait, timeout=timeout)
-        else:
-            _act(ctx, names, verb, done, wait=wait, timeout=timeout)
+        request(ctx, names, wait, timeout, False)
 
+    def run_ending(
+        ctx: typer.Context,
+        names: Processors,
+        wait: Wait = False,
+        timeout: Timeout = "",
+        force: Interrupt = False,
+    ) -> None:
+        request(ctx, names, wait, timeout, force)
+
+    command = run_ending if verb in running_calls.ENDING else run
+    app.command(name=verb, epilog=example, help=text)(command)
     return app
 
 
@@ -68,7 +83,7 @@ start_app = _verb(
 stop_app = _verb(
     "stop",
     "flowctl stop price parse\nflowctl stop network shop --wait",
-    "Stop processors.\n\nRunning calls finish first; queues keep incoming messages.",
+    "Stop processors.\n\nRunning calls finish first, however long they take; queues keep incoming messages.",
 )
 pause_app = _verb(
     "pause",
@@ -133,7 +148,8 @@ def kill(
 ) -> None:
     """Kill workers with SIGKILL.
 
-    Their agents start replacements immediately, which run the interrupted calls again.
+    Their agents start replacements immediately, which run the interrupted calls again. A worker that
+    waits for its calls in order to stop or restart first gives them five seconds to clean up.
     """
     session, operation = session_of(ctx), operations.find("kill", "worker")
     names = [name.removeprefix("worker/") for name in names]
@@ -171,9 +187,9 @@ def _act(
     *,
     wait: bool,
     timeout: str,
+    force: bool = False,
     amounts: Mapping[str, str] = {},
 ) -> None:
-    operation = operations.find(verb, "processor")
     session = session_of(ctx)
     if len(names) > 1 and is_kind(names[0]) and kind_of(names[0]) == "processor":
         names = names[1:]
@@ -183,12 +199,18 @@ def _act(
         since = health.before(control) if wait else health.NOTHING_BEFORE
 
         def one(name: str) -> None:
-            found: Processor = operation.run(control, _bare(name), amounts.get(name, ""))
+            found: Processor = running_calls.request(
+                control, verb, "processor", _bare(name), amounts.get(name, ""), force=force
+            )
             changed.append(found)
             now = health.reached(control, found.network, found.name).sentence
             sentence = f"processor {done(found, now)}"
             (shown,) = locks.with_locks(control, [found])
             show_done(session.flags, "processor", found.name, sentence, builtin(shown))
+            if not force and (
+                awaited := running_calls.awaited(control, verb, "processor", _bare(name))
+            ):
+                say(session.flags, awaited)
 
         try:
             for_each(names, one)

@@ -10,29 +10,31 @@ from flowctl.cli.batch import for_each
 from flowctl.cli.output import say, show_done
 from flowctl.cli.parameters import seconds
 from flowctl.cli.session import Session, session_of
-from flowctl.services import health, operations
+from flowctl.services import health, running_calls
 from flowctl.services.control import Control
 from flowctl.services.network_requests import Requested
 from flowctl.views.table import builtin
 
 
 def request_networks(
-    ctx: typer.Context, names: Sequence[str], verb: str, *, wait: bool, timeout: str
+    ctx: typer.Context, names: Sequence[str], verb: str, *, wait: bool, timeout: str, force: bool
 ) -> None:
     """Apply an operation to the processors of some networks."""
-    session, operation, limit = session_of(ctx), operations.find(verb, "network"), seconds(timeout)
+    session, limit = session_of(ctx), seconds(timeout)
     with session.control(timeout=limit) as control:
         changed: list[str] = []
         since = health.before(control) if wait else health.NOTHING_BEFORE
 
         def one(name: str) -> None:
-            done: Requested = operation.run(control, name, "")
+            done: Requested = running_calls.request(control, verb, "network", name, force=force)
             changed.append(name)
             document = {
                 "processors": [builtin(item) for item in done.processors],
                 "unchanged": [item.name for item in done.left],
             }
             show_done(session.flags, "network", name, done.sentence(name, verb), document)
+            if not force and (awaited := running_calls.awaited(control, verb, "network", name)):
+                say(session.flags, awaited)
 
         try:
             for_each(names, one)

@@ -33,6 +33,10 @@ SocketName = Annotated[
     ),
 ]
 Yes = Annotated[bool, typer.Option("-y", "--yes", help="Skip the confirmation prompt.")]
+Interrupt = Annotated[
+    bool,
+    typer.Option("--force", help="Interrupt running calls; they run again from the beginning."),
+]
 Wait = Annotated[bool, typer.Option("--wait", help="Wait until the change is complete.")]
 Timeout = Annotated[
     str,

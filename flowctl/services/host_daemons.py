@@ -31,7 +31,6 @@ from flowctl.settings import Settings, load
 KEPT = tuple(Path(f"/var/{place}/flowctl") for place in ("lib", "cache", "log"))
 """The directories that the daemons write to under systemd."""
 _SERVICE_PASSWORDS = KEPT[0] / "data" / "passwords.json"
-_GRACE = 45.0
 
 
 class Resident(Struct, frozen=True, kw_only=True):
@@ -278,20 +277,12 @@ def _prune(place: Path, kept: set[Path]) -> None:
 
 
 def _end_workers(place: Path, clock: Clock) -> None:
-    """End workers that are still running without their agent, first with SIGTERM."""
-
-    def gone() -> waiting.ConditionState:
-        late = clock.monotonic() > deadline
-        return waiting.ConditionState(
-            late or not _workers(place), "workers finish their running calls"
-        )
-
-    deadline = clock.monotonic() + _GRACE
-    for number in (signal.SIGTERM, signal.SIGKILL):
-        for pid in _workers(place):
-            with suppress(ProcessLookupError):
-                os.kill(pid, number)
-        waiting.until(gone, clock)
+    """End workers that are still running without their agent, after their running calls."""
+    for pid in _workers(place):
+        with suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGTERM)
+    sentence = "workers finish their running calls"
+    waiting.until(lambda: waiting.ConditionState(not _workers(place), sentence), clock)
 
 
 def _workers(place: Path) -> dict[int, str]:

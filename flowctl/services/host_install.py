@@ -21,7 +21,7 @@ from flowctl.model.fleet import Agent
 from flowctl.model.states import GONE, Desired
 from flowctl.planning import host_install
 from flowctl.planning.host_install import HostConfig, HostFacts, RequestedOptions
-from flowctl.services import fleet, waiting, wheels
+from flowctl.services import fleet, running_calls, waiting, wheels
 from flowctl.services.addresses import Address
 from flowctl.services.control import Control
 from flowctl.services.host_daemons import RemovableFiles, Resident
@@ -375,18 +375,26 @@ def _await_agent(control: Control, shell: Shell, folder: str, began: Resident) -
 
 
 def _empty(control: Control, name: str, tell: Tell) -> None:
-    """Stop an agent after its running calls, or after a timeout."""
+    """Stop an agent after its running calls; without any, wait only for a while."""
     if _agent(control, name) is None:
         return
     fleet.request_agent(control, name, Desired.STOPPED)
+    deadline = control.clock.monotonic() + PATIENCE
 
     def look() -> waiting.ConditionState:
-        agent = _agent(control, name)
-        return waiting.ConditionState(
-            agent is None or agent.status in GONE, f"agent {name} finishes its running calls"
-        )
+        nonlocal deadline
+        agent, now = _agent(control, name), control.clock.monotonic()
+        if agent is None or agent.status in GONE:
+            return waiting.ConditionState(True, "")
+        sentence = f"agent {name} finishes its running calls"
+        calls = running_calls.describe(control, running_calls.workers_of(control, "agent", name))
+        if calls and (control.clock.now() - agent.heartbeat_at).total_seconds() < PATIENCE:
+            deadline = now + PATIENCE
+            sentence = (
+                f"agent {name} finishes {calls}; to interrupt: flowctl agent stop {name} --force"
+            )
+        if now >= deadline:
+            tell(f"agent {name} did not stop within {PATIENCE:g} s and is terminated")
+        return waiting.ConditionState(now >= deadline, sentence)
 
-    try:
-        waiting.until(look, control.clock, timeout=PATIENCE, on_change=tell, longest=0.5)
-    except TimedOut:
-        tell(f"agent {name} did not stop within {PATIENCE:g} s and is terminated")
+    waiting.until(look, control.clock, on_change=tell, longest=0.5)

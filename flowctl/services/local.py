@@ -166,6 +166,7 @@ def _captured(control: Control, file: Path, timeout: float, capture: Capture) ->
         try:
             stopped = _watch(control, process, file, printed, timeout, capture)
         finally:
+            _interrupt(process)
             with suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)  # with the programs that functions started
             process.wait()
@@ -229,8 +230,16 @@ def _wait(control: Control, file: Path, timeout: float) -> int:
     except subprocess.TimeoutExpired:
         raise TimedOut(f"the flow did not end within {timeout:g} s") from None
     finally:
+        _interrupt(process)
         process.kill()
         process.wait()
+
+
+def _interrupt(process: subprocess.Popen[bytes]) -> None:
+    """Raise an exception in the function that runs, and give it time to clean up."""
+    process.terminate()
+    with suppress(subprocess.TimeoutExpired):
+        process.wait(_GRACE)
 
 
 @contextmanager

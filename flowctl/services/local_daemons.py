@@ -11,10 +11,11 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
+from urllib.parse import quote
 
 import msgspec
 
@@ -30,7 +31,7 @@ from flowctl.settings import Settings
 
 LEAST_CPUS = 8
 GRACE = 45.0
-"""Seconds for a daemon to stop: a worker may need 30 to finish its calls."""
+"""Seconds for a daemon to stop; for an agent, from its last heartbeat: it waits for running calls."""
 
 
 class Member(msgspec.Struct, frozen=True, kw_only=True):
@@ -184,7 +185,8 @@ def _await_leaving(control: Control, paths: Paths) -> None:
     }
 
     def look() -> waiting.ConditionState:
-        names = [m.name for m in alive(paths) if m.program == "agentd" and m.name in asked]
+        agents = [member for member in alive(paths) if member.program == "agentd"]
+        names = [m.name for m in agents if m.name in asked or _stop_marker(paths, m).exists()]
         sentence = f"agent {names[0]} is stopping" if names else ""
         return waiting.ConditionState(
             not names, sentence, remedy="flowctl ls calls --status running"
@@ -222,10 +224,13 @@ def _spawn(settings: Settings, member: Member, *, detached: bool) -> Member:
     log = settings.paths.logs / (
         f"{program}-{name}.log" if program == "agentd" else f"{program}.log"
     )
+    environment = {**os.environ, **settings.environment()}
+    if detached:  # the limit is for supervisors that kill; `down` waits unless it is forced
+        environment.pop("FLOWCTL_DRAIN_TIMEOUT", None)
     with log.open("ab") as stream:
         child = subprocess.Popen(
             [sys.executable, "-P", "-m", program, *member.options],
-            env={**os.environ, **settings.environment()},
+            env=environment,
             stdin=subprocess.DEVNULL,
             stdout=stream,
             stderr=stream,
@@ -299,44 +304,74 @@ def message_of(line: str) -> str:
 
 
 def stop(
-    paths: Paths, members: Sequence[Member], clock: Clock, *, workers: Sequence[int] = ()
+    paths: Paths,
+    members: Sequence[Member],
+    clock: Clock,
+    *,
+    force: bool = False,
+    on_wait: Callable[[], None] = lambda: None,
 ) -> list[Member]:
     """Stop these daemons, agents first, and wait for their end; return those that had to be killed.
 
-    `workers` are the pids of workers to kill without finishing their calls. The record is kept while
-    other daemons are running.
+    Running calls finish first, unless `force` interrupts them. `on_wait` is called every second while
+    agents have not ended. The record is kept while other daemons are running.
     """
     others = [member for member in alive(paths) if member not in members]
     killed: list[Member] = []
     for program in ("agentd", "schedulerd"):
         group = [member for member in members if member.program == program and is_alive(member)]
         for member in group:
-            signal_member(member, signal.SIGTERM)
-        # After the signal: an agent that is ending does not replace a worker that is gone.
-        _kill_children(group, workers)
-        killed += _await_end(group, clock)
+            _request_stop(paths, member)
+            if force and program == "agentd":
+                signal_member(member, signal.SIGINT)  # a second SIGTERM might merge with the first
+        killed += _await_end(paths, group, clock, on_wait if program == "agentd" else lambda: None)
+    for member in members:
+        _stop_marker(paths, member).unlink(missing_ok=True)
     if not others:
         record_file(paths).unlink(missing_ok=True)
     return killed
 
 
-def _kill_children(group: Sequence[Member], pids: Sequence[int]) -> None:
-    """Kill these processes if they are children of the group; pids may have been reused."""
-    parents = {str(member.pid) for member in group}
-    for pid in pids:
-        if parents.intersection(_stat(pid)[1:2]):
-            with suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGKILL)
+def _stop_marker(paths: Paths, member: Member) -> Path:
+    return paths.run / f"up-{member.pid}-{quote(member.started, safe='')}.stopping"
 
 
-def _await_end(group: Sequence[Member], clock: Clock) -> list[Member]:
-    deadline = clock.monotonic() + GRACE
+def _request_stop(paths: Paths, member: Member) -> None:
+    """Send SIGTERM once, however often it is requested: a second signal interrupts running calls."""
+    try:
+        _stop_marker(paths, member).touch(exist_ok=False)
+    except FileExistsError:
+        return
+    except OSError:
+        pass  # daemons must stop on a full disk, too
+    signal_member(member, signal.SIGTERM)
+
+
+def _heartbeat(paths: Paths, member: Member) -> int:
+    """Return a number that changes as long as an agent works."""
+    try:
+        return (paths.run / f"agentd-{quote(member.name, safe='')}.alive").stat().st_mtime_ns
+    except OSError:
+        return 0
+
+
+def _await_end(
+    paths: Paths, group: Sequence[Member], clock: Clock, on_wait: Callable[[], None]
+) -> list[Member]:
+    beats: list[int] = []
+    deadline, reported_at = 0.0, clock.monotonic()
 
     def look() -> waiting.ConditionState:
+        nonlocal beats, deadline, reported_at
         for member in group:
             reap(member)
-        left = [member for member in group if is_alive(member)]
-        return waiting.ConditionState(not left or clock.monotonic() > deadline, f"{len(left)} left")
+        left, now = [member for member in group if is_alive(member)], clock.monotonic()
+        if beats != (latest := [_heartbeat(paths, member) for member in left]):
+            beats, deadline = latest, now + GRACE
+        if left and now >= reported_at + 1:
+            reported_at = now
+            on_wait()
+        return waiting.ConditionState(not left or now > deadline, f"{len(left)} left")
 
     waiting.until(look, clock)
     left = [member for member in group if is_alive(member)]

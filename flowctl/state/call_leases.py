@@ -13,14 +13,18 @@ from typing import Any
 from peewee import fn
 
 from flowctl.model.ids import CallId
+from flowctl.model.states import ALIVE, CallStatus
 from flowctl.state.bulk_sql import chunks, insert_new
-from flowctl.state.database import Database, Repository, idempotent_writing
+from flowctl.state.database import Database, Repository, idempotent_writing, reading
 from flowctl.state.fields import micros
 from flowctl.state.rows import delete, select, server_time, update
-from flowctl.state.traffic_tables import LeaseRow
+from flowctl.state.tables import AgentRow, WorkerRow
+from flowctl.state.traffic_tables import CallRow, LeaseRow
 
 _PREFIX = "call/"
 _ALL = (LeaseRow.name > _PREFIX, LeaseRow.name < "call0")  # "0" follows "/"
+_LEASED_WITHIN = timedelta(seconds=10)
+"""Time after its start within which a running call is leased."""
 
 
 class CallLeases(Repository):
@@ -66,6 +70,37 @@ class CallLeases(Repository):
         for some in chunks(ids):
             names = [f"{_PREFIX}{call_id}" for call_id in some]
             delete(self.database, LeaseRow, LeaseRow.name.in_(names), mine)
+
+    def reset_unattended(self) -> int:
+        """Reset the records of running calls whose worker has died; return their number."""
+        return self._reset_unattended() if self._has_unattended() else 0
+
+    @reading
+    def _has_unattended(self) -> bool:
+        where = [CallRow.status == CallStatus.RUNNING, *self._unattended()]
+        return bool(select(self.database, [CallRow.id], *where, limit=1))
+
+    @idempotent_writing
+    def _reset_unattended(self) -> int:
+        return reset_running(self.database, *self._unattended())
+
+    def _unattended(self) -> list[Any]:
+        alive = AgentRow.select(AgentRow.name).where(AgentRow.status.in_(sorted(ALIVE)))
+        # The leases of living workers expire, too, while the database is unavailable.
+        busy = WorkerRow.select(WorkerRow.name).where(
+            WorkerRow.busy > 0, WorkerRow.agent.in_(alive)
+        )
+        return [
+            CallRow.started_at < self.database.clock.now() - _LEASED_WITHIN,
+            CallRow.id.not_in(leased(self.database)),
+            CallRow.worker.not_in(busy),
+        ]
+
+
+def reset_running(database: Database, *where: Any) -> int:
+    """Record that calls do not run any more, and return their number; their messages wait again."""
+    running = [CallRow.status == CallStatus.RUNNING, *where]
+    return update(database, CallRow, running, status=CallStatus.RECEIVED)
 
 
 def leased(database: Database) -> Any:

@@ -1,32 +1,79 @@
-"""An agent that stops gives running calls the configured time; longer ones run again."""
+"""Planned operations wait for running calls; `--force` and the limit of a signal interrupt them."""
 
 from __future__ import annotations
 
-import time
-from pathlib import Path
+from collections.abc import Iterator
 
 import pytest
 
-from tests.cluster import Cluster
-from tests.stage import STEPS, stage
+from flowctl.model.ids import CallId
+from flowctl.model.states import CallStatus
+from tests.cluster import Cluster, until
+from tests.stage import STEPS, Stage, stage
 
 pytestmark = pytest.mark.process
 
-
-def test_a_call_that_takes_too_long_runs_again(tmp_path: Path) -> None:
-    cluster = Cluster(tmp_path, env={"FLOWCTL_DRAIN_TIMEOUT": "1"}).start()
+CODE = f"""{STEPS}
+def work(n):
     try:
-        with stage(cluster, "shop") as net:
-            net.apply({"price": net.coded(STEPS, "gated")})
-            sent = net.send("price.gated", [7])
-            net.await_executions(1)
-            began = time.monotonic()
-            cluster.daemons.pop("a1").stop()
-            assert time.monotonic() - began < 25, "the default is 30 seconds"
-            cluster.start_agent("a1")
-            net.await_executions(2)
-            net.open_gate()
-            assert net.values(sent) == [7]
-            assert net.executions() == ["7", "7"]
+        return gated(n)
     finally:
-        cluster.stop()
+        note("clean")
+"""
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    made = Cluster(
+        tmp_path_factory.mktemp("draining"), env={"FLOWCTL_DRAIN_TIMEOUT": "0.1"}
+    ).start()
+    yield made
+    made.stop()
+
+
+def has_status(net: Stage, call_id: CallId, status: CallStatus) -> bool:
+    call = net.call(call_id)
+    return call is not None and call.status is status
+
+
+def start_call(net: Stage) -> CallId:
+    net.apply({"price": net.coded(CODE, "work")})
+    (sent,) = net.send("price.work", [7])
+    until(lambda: has_status(net, sent, CallStatus.RUNNING), "the call runs")
+    return sent
+
+
+def test_restart_and_stop_wait_for_a_call_and_name_it(cluster: Cluster) -> None:
+    with stage(cluster, "waiting") as net:
+        sent = start_call(net)
+        for verb in ("restart", "stop"):
+            done = cluster.invoke(verb, "waiting/price", "--wait", "--timeout", "1s")
+            assert done.returncode
+            assert f"1 running call ({sent[:12]} of price.work)" in done.stderr
+            assert "--force" in done.stderr
+        net.open_gate()
+        assert net.values([sent]) == [7]
+        assert net.executions() == ["7", "clean"]
+
+
+def test_force_interrupts_a_call_which_runs_again(cluster: Cluster) -> None:
+    with stage(cluster, "forced") as net:
+        sent = start_call(net)
+        net.say("stop", "price", "--force", "--wait")
+        assert net.executions() == ["7", "clean"]
+        assert has_status(net, sent, CallStatus.RETRYING)
+        net.open_gate()
+        net.say("start", "price")
+        assert net.values([sent]) == [7]
+        assert net.ended([sent])[sent].attempt == 2
+
+
+def test_a_signal_to_the_agent_interrupts_a_call_after_the_limit(cluster: Cluster) -> None:
+    with stage(cluster, "limited") as net:
+        sent = start_call(net)
+        cluster.daemons.pop("a1").stop()
+        assert net.executions() == ["7", "clean"]
+        net.open_gate()
+        cluster.start_agent("a1")
+        assert net.values([sent]) == [7]
+        assert net.executions() == ["7", "clean", "7", "clean"]

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from agentd.worker_timeouts import WorkerTimeouts
+from agentd.daemon import HEARTBEAT_INTERVAL
 from tests.systemd import analyze, complaints
 
 UNITS = Path(__file__).parents[2] / "systemd"
@@ -54,7 +54,7 @@ def test_all_are_watched_and_restarted(name: str) -> None:
 
 def test_an_agent_that_stops_its_workers_has_time_for_it() -> None:
     stop = int(_service("flowctl-agentd.service")["TimeoutStopSec"])
-    assert stop >= WorkerTimeouts().drain_timeout + 15
+    assert stop > 2 * HEARTBEAT_INTERVAL, "with each heartbeat it requests more time"
 
 
 @pytest.mark.parametrize("name", LIMITS)

@@ -20,7 +20,7 @@ def test_whatever_is_listed_anew_is_news_for_the_workers() -> None:
     )  # fmt: skip
     machine: Any = SimpleNamespace(
         handle=lambda event, _now: did.append(type(event).__name__) or (),
-        is_changing=False, deployments={}, sentence="", worker_statuses=list, database_error="", has_assignments=True, failing=0, restarts=0,
+        is_changing=False, ending=False, deployments={}, sentence="", worker_statuses=list, database_error="", has_assignments=True, failing=0, restarts=0,
     )  # fmt: skip
     state_sync: Any = SimpleNamespace(is_alive=lambda: True)
     inbox: SimpleQueue[QueueItem] = SimpleQueue()

@@ -1,47 +1,59 @@
-"""`--drain-timeout` reaches the workers, and the agent waits for them that long."""
+"""An agent waits for the calls of ending workers, unless it is forced or a signal sets a limit."""
 
 from __future__ import annotations
 
-import os
-from types import SimpleNamespace
-
 import pytest
+from msgspec.structs import replace
 
 from agentd import __main__ as agentd
-from agentd import worker_processes
+from agentd.deployment_status import describe
 from agentd.machine import Machine
-from flowctl.model.states import Desired
+from flowctl.model.states import Desired, WorkerStatus
 from tests.playbook import Playbook, assigned
 
-
-def test_the_agent_kills_a_worker_later_if_calls_have_more_time() -> None:
-    play = Playbook()
-    play.machine = Machine("h1", jitter=lambda: 1.0, drain_timeout=100.0)
-    play.runs(assigned())
-    play.lists(assigned(requested=Desired.STOPPED))
-    assert play.lives(104) == []
-    assert play.lives(2) == ["kill parse.deploy1"]
+PARSE = "parse.deploy1"
 
 
-def test_the_option_replaces_the_variable(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("FLOWCTL_DRAIN_TIMEOUT", "5")
-    inherited: list[dict[str, str]] = []
+@pytest.fixture
+def play() -> Playbook:
+    made = Playbook()
+    made.machine = Machine("h1", jitter=lambda: 1.0, drain_timeout=100.0)
+    made.runs(assigned())
+    return made
 
-    def run(*_arguments: object) -> int:
-        inherited.append(worker_processes._inherited_environment(os.environ))
-        return 0
 
-    monkeypatch.setattr(agentd, "run", run)
-    quiet = SimpleNamespace(
-        set_up=lambda *_: None,
-        copy_journal_to=lambda _file: None,
-        reload_on_hangup=lambda _level: None,
-    )
-    monkeypatch.setattr(agentd, "log", quiet)
-    for options in ([], ["--drain-timeout", "90"]):
-        with pytest.raises(SystemExit):
-            agentd.main(options)
-    assert [each["FLOWCTL_DRAIN_TIMEOUT"] for each in inherited] == ["5", "90.0"]
+def test_the_limit_applies_to_a_signal(play: Playbook) -> None:
+    play.stops()
+    assert play.lives(99) == []
+    assert play.lives(2) == [f"interrupt {PARSE}"]
+
+
+@pytest.mark.parametrize("requested", [Desired.STOPPED, Desired.REMOVED])
+def test_the_limit_does_not_apply_to_a_request(play: Playbook, requested: Desired) -> None:
+    play.lists(assigned(requested=requested))
+    play.writes(PARSE, WorkerStatus.DRAINING, busy=2)
+    assert play.lives(200) == []
+    (state,) = play.machine.deployments.values()
+    assert describe(state, ending=False) == ("stopping", "waits for 2 running calls")
+
+
+def test_the_first_signal_to_a_stopping_agent_interrupts_nothing(play: Playbook) -> None:
+    play.lists(assigned(), agent=Desired.STOPPED)
+    assert play.lives(200) == []
+    assert play.stops() == []
+
+
+@pytest.mark.parametrize(
+    ("requested", "command"), [(Desired.STOPPED, "interrupt"), (Desired.RUNNING, "kill")]
+)
+def test_killing_a_worker_that_ends_anyway_lets_its_calls_clean_up(
+    play: Playbook, requested: Desired, command: str
+) -> None:
+    (state,) = play.machine.deployments.values()
+    assert state.worker is not None
+    forced = replace(assigned(requested=requested), doomed=state.worker.pid)
+    assert play.lists(forced)[0] == f"{command} {PARSE}"
+    assert play.lives(2) == []
 
 
 @pytest.mark.parametrize("text", ["0", "-1", "nan", "inf", "soon"])

@@ -285,12 +285,12 @@ def test_a_processor_that_is_stopped_or_disabled_stops_its_deployments() -> None
         assert play.lists(changed)[0] == f"drain {PARSE}"
 
 
-def test_a_worker_that_does_not_drain_is_killed() -> None:
+def test_a_draining_worker_is_killed_only_if_it_hangs() -> None:
     play = Playbook()
     play.runs(assigned())
     play.lists(assigned(requested=Desired.STOPPED))
-    assert play.lives(34) == []
-    assert play.lives(2) == [f"kill {PARSE}"]
+    assert play.lives(600) == []
+    assert play.waits(21) == [f"kill {PARSE}"]
     assert play.exits(PARSE, -9) == [f"forget {WORKER}", f"report {PARSE} stopped"]
     assert play.machine.restarts == 0
 
@@ -414,11 +414,13 @@ def test_a_signal_ends_the_workers_first() -> None:
     assert play.beats[-1].status is AgentStatus.STOPPED
 
 
-def test_a_second_signal_kills() -> None:
+def test_a_second_signal_interrupts_calls_and_then_kills() -> None:
     play = Playbook()
     play.runs(assigned())
     play.stops()
-    assert play.stops() == [f"kill {PARSE}"]
+    assert play.stops() == [f"interrupt {PARSE}"]
+    assert play.lives(9) == []
+    assert play.lives(2) == [f"kill {PARSE}"]
     assert play.exits(PARSE, -9)[-1] == "leave, all stopped"
 
 

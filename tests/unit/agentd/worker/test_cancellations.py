@@ -61,6 +61,7 @@ def test_a_cancelled_call_behind_a_running_one_never_starts(stand: Stand) -> Non
     assert stand.returned == calls[1:]
     assert stand.ended == []
     stand.crew.cancel(lambda message: message.id == "c0")
+    stand.turn_until(lambda: stand.ended)
     ((ended, outcome),) = stand.ended
     assert ended is calls[0]
     assert outcome.failure is not None

@@ -1,4 +1,4 @@
-"""Output of processes that continue after a call is logged without secrets."""
+"""Output while no call runs is logged, without secrets."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import pytest
 from agentd.worker.executors import Executor
 from agentd.worker.masking import Mask
 from tests import crews
+from tests.flows import item, route
 
 KEY = "sk_lüve_77"
 CODE = """
@@ -42,7 +43,7 @@ class Stand(crews.Stand):
 def test_a_value_in_several_writes_is_masked(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    caplog.set_level("INFO", "agentd.worker.executor_manager")
+    caplog.set_level("INFO", "call")
     stand = Stand(tmp_path)
     try:
         for number in range(3):
@@ -52,3 +53,37 @@ def test_a_value_in_several_writes_is_masked(
     finally:
         stand.crew.close()
     assert "".join(caplog.messages).replace(" ", "") == "key***,ü"
+
+
+class PrintingStand(Stand):
+    code = """
+import atexit, pathlib, threading, time
+print("loading with sk_lüve_77")
+atexit.register(print, "exiting", end="")
+
+def upload():
+    while not pathlib.Path("gate").exists():
+        time.sleep(0.01)
+    print("x" * 2_000_000)
+    raise RuntimeError("upload broke")
+
+def rows(n):
+    threading.Thread(target=upload).start()
+"""
+
+
+def test_output_of_import_threads_and_exit_is_logged(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level("INFO", "call")
+    stand = PrintingStand(tmp_path)
+    try:
+        stand.give([item(route())])
+        stand.turn_until(lambda: stand.ended)
+        (tmp_path / "gate").touch()
+        stand.turn_until(lambda: "upload broke" in caplog.messages[-1])
+        stand.stop()
+    finally:
+        stand.crew.close()
+    assert (caplog.messages[0], caplog.messages[-1]) == ("loading with ***", "exiting")
+    assert stand.ended[0][1].printed == ""

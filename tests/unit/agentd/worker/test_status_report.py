@@ -64,12 +64,12 @@ def test_the_agent_hears_of_news_and_not_of_every_call(tmp_path: Path) -> None:
     bell = os.open(tmp_path / "agentd-a1.bell", os.O_RDWR | os.O_NONBLOCK)
     reporter = StatusReporter(str(tmp_path / "agentd-a1" / "w.status"))
     heard = []
-    for change in ({}, {"busy": 1}, {"serving": 2}, {"serving": 2, "at": 999.0}):
+    for change in ({}, {"busy": 1}, {"busy": 2}, {}, {"serving": 2}, {"serving": 2, "at": 999.0}):
         reporter.write(WorkerSnapshot(**{**VIEW, **change}))  # type: ignore[arg-type]
         with contextlib.suppress(BlockingIOError):
             heard.append((change, os.read(bell, 10)))
     os.close(bell)
-    assert heard == [({}, b"."), ({"serving": 2}, b".")]
+    assert heard == [({}, b"."), ({"busy": 1}, b"."), ({"serving": 2}, b".")]
 
 
 def test_a_folder_that_is_gone_ends_nobody(tmp_path: Path) -> None:

@@ -1,0 +1,172 @@
+"""The event loop of async functions; it is kept between calls, for connections and their tasks.
+
+When a call fails, the tasks that it started are cancelled: else they would continue in the next call.
+Background tasks stay. They are recognised by what asyncio requires of them: the code keeps a reference.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import sys
+import types
+import weakref
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any
+
+from .failures import format_frames
+from .interrupts import GRACE, interrupts
+
+_TEMPORARY = (asyncio.AbstractEventLoop, asyncio.Handle, types.TracebackType)
+"""Objects that refer to every task that waits, or ran."""
+_MOST_SHOWN = 10
+"""Maximum tasks in the traceback of an interrupted call."""
+
+
+class EventLoop:
+    """Runs the coroutines of calls; `owner` is the module or instance that has the functions."""
+
+    def __init__(self, owner: object) -> None:
+        self._owner = owner
+        self._loop = asyncio.new_event_loop()
+        self._loop.set_task_factory(self._create_task)
+        asyncio.set_event_loop(self._loop)
+        self._main: Any = None
+        """The task of the running call."""
+        self._earlier: set[Any] = set()
+        """The tasks that existed before the call."""
+        self._parents: weakref.WeakKeyDictionary[Any, Any] = weakref.WeakKeyDictionary()
+        """The task that started each task during the call; None for a callback of the loop."""
+
+    @property
+    def is_closed(self) -> bool:
+        """Whether the code closed the loop."""
+        return self._loop.is_closed()
+
+    def run(self, coroutine: Any) -> Any:
+        """Run a coroutine of the present call and return its result."""
+        if self._main is None:
+            self._earlier = asyncio.all_tasks(self._loop)
+        self._main = asyncio.Task(coroutine, loop=self._loop)
+        interrupts.cancel_coroutine = self.cancel
+        try:
+            return self._loop.run_until_complete(self._main)
+        finally:
+            interrupts.cancel_coroutine = None
+
+    def cancel(self) -> str | None:
+        """In a signal handler: cancel the call and return where it waits.
+
+        Returns None if a task blocks the loop: the handler must raise an exception in that one.
+        """
+        running = asyncio.current_task(self._loop)
+        if running is not self._main:
+            self._loop.call_soon_threadsafe(self._main.cancel)
+        if running is not None:
+            return None
+        others = [task for task in self._started() if task is not self._main]
+        tasks = [self._main, *others[:_MOST_SHOWN]]
+        return format_frames(frame for task in tasks for frame in _awaiting(task))
+
+    def end_call(self, *, has_failed: bool) -> bool:
+        """Cancel what a failed call left; return False if some of it does not end."""
+        if self._main is None:
+            return True
+        try:
+            return not has_failed or self.is_closed or self._end(self._leftovers)
+        finally:
+            self._main, self._earlier = None, set()
+            self._parents.clear()
+
+    def stop(self) -> None:
+        """Cancel all tasks, as `asyncio.run` does; the loop stays open for `atexit` handlers."""
+        if not self.is_closed:
+            self._end(lambda: asyncio.all_tasks(self._loop))
+
+    def _create_task(self, loop: Any, coroutine: Any, **options: Any) -> Any:
+        task = asyncio.Task(coroutine, loop=loop, **options)
+        self._parents[task] = asyncio.current_task(loop)
+        return task
+
+    def _started(self) -> set[Any]:
+        return asyncio.all_tasks(self._loop) - self._earlier
+
+    def _leftovers(self) -> set[Any]:
+        """Return the unfinished tasks of the call, without background tasks and what these started."""
+        tasks = {task for task in self._started() if not self._descends(task, self._earlier)}
+        if tasks <= {self._main}:
+            return tasks
+        kept = _background_tasks([self._owner, sys.modules]) - {self._main}
+        return {task for task in tasks if not self._descends(task, kept)}
+
+    def _descends(self, task: Any, background: set[Any]) -> bool:
+        """Return whether a task is one of these, or was started by one of them or by a callback."""
+        while task is not None and task not in background:
+            if task not in self._parents:
+                return False
+            task = self._parents[task]
+        return True
+
+    def _end(self, find: Callable[[], set[Any]]) -> bool:
+        """Cancel tasks, also those that they start meanwhile; return whether all ended in time."""
+        deadline = self._loop.time() + GRACE
+        while tasks := find():
+            left = deadline - self._loop.time()
+            if left <= 0:
+                return False
+            for task in tasks:
+                task.cancel()
+            self._loop.run_until_complete(asyncio.wait(tasks, timeout=left))
+        return True
+
+
+def _background_tasks(roots: list[Any]) -> set[Any]:
+    """Return the tasks that these objects refer to.
+
+    Libraries also refer to tasks that use a connection or hold a lock. So those of a `gather` count
+    only if the `gather` itself is kept.
+    """
+    found = set()
+    for future in _futures(roots):
+        callbacks = getattr(future, "_callbacks", None) or ()
+        if not any("gather." in _name(callback) for callback, _ in callbacks):
+            found.add(future)
+        if not future.done():
+            found.update(getattr(future, "_children", ()))
+    return found
+
+
+def _name(callback: Any) -> str:
+    return str(getattr(callback, "__qualname__", ""))
+
+
+def _futures(roots: list[Any]) -> Iterator[Any]:
+    """Yield the futures that can be reached from these objects, but not through another future."""
+    seen: set[int] = set()
+    level = roots
+    while level:
+        following = []
+        for item in filter(gc.is_tracked, level):
+            if id(item) not in seen:
+                seen.add(id(item))
+                kind = type(item)  # `isinstance` would run the code of proxies
+                if issubclass(kind, asyncio.Future):
+                    yield item
+                elif kind is not EventLoop and not issubclass(kind, _TEMPORARY):
+                    following.append(item)
+        level = gc.get_referents(*following)
+
+
+def _awaiting(task: Any) -> Iterable[types.FrameType]:
+    """Yield the frames of a suspended task, outermost first."""
+    step = task.get_coro()
+    while step is not None:
+        kind = next((kind for kind in ("cr", "ag", "gi") if hasattr(step, f"{kind}_frame")), "")
+        if not kind:  # the step of an async generator has no attribute for its generator
+            step = next(
+                (item for item in gc.get_referents(step) if hasattr(item, "ag_frame")), None
+            )
+            continue
+        if frame := getattr(step, f"{kind}_frame"):
+            yield frame
+        step = getattr(step, "gi_yieldfrom" if kind == "gi" else f"{kind}_await")

@@ -1,0 +1,51 @@
+"""A call is not recorded as running after its worker has ended, on both databases."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+from flowctl.model.ids import CallId
+from flowctl.model.placement import Create
+from flowctl.model.reports import WorkerBeat
+from flowctl.model.states import CallStatus, WorkerStatus
+from flowctl.state.store import Store
+from tests.stores import apply, beat, call, shop
+
+
+def begin(store: Store, *workers: str, age: float = 60.0) -> None:
+    """Record a running call for each worker, with the name of the worker as its ID."""
+    started = store.traffic.database.clock.now() - timedelta(seconds=age)
+    running = {"status": CallStatus.RUNNING, "started_at": started, "finished_at": None}
+    store.traffic.begun([call(name, worker=name, **running) for name in workers])
+
+
+def still_running(store: Store, *names: str) -> list[str]:
+    return [name for name in names if store.traffic.call(CallId(name)).status is CallStatus.RUNNING]
+
+
+def test_the_end_of_a_worker_resets_its_calls_so_that_they_run_again(store: Store) -> None:
+    begin(store, "ended", "other")
+    store.fleet.forget_worker("ended")
+    assert still_running(store, "ended", "other") == ["other"]
+    known = store.traffic.finished([CallId("ended")]).get(CallId("ended"))
+    assert known is None or not known.covers(1)
+
+
+def test_calls_without_a_sign_of_their_worker_are_reset(store: Store) -> None:
+    apply(store, shop())
+    beat(store, "host")
+    step = Create(network="shop", processor="parse", agent="host", deployment="d1", cpus=1)
+    assert store.fleet.place([step], term=None) == []
+    store.fleet.beat_worker(
+        WorkerBeat(
+            name="busy", deployment="d1", agent="host", network="shop", processor="parse", pid=9,
+            executors=1, busy=1, restarts=0, cpu_percent=0.0, memory=0, commit="", reason="",
+            status=WorkerStatus.RUNNING,
+        )
+    )  # fmt: skip
+    begin(store, "dead", "leased", "busy")
+    begin(store, "new", age=1.0)
+    store.traffic.lease_calls("leased", [CallId("leased")], 60.0)
+    assert store.traffic.reset_unattended() == 1
+    assert still_running(store, "dead", "leased", "busy", "new") == ["leased", "busy", "new"]
+    assert store.traffic.reset_unattended() == 0
