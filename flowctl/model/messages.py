@@ -11,6 +11,9 @@ from flowctl.model.ids import CallId, RunId
 MOST_SENT = 16 * 1024 * 1024
 """Maximum size of the body of a message in bytes; RabbitMQ 4 refuses larger ones by default."""
 
+BROKER_REASONS = ("expired", "delivery_limit", "maxlen")
+"""The reasons of dead letters that a broker makes: a `ttl`, and limits that a policy of RabbitMQ sets."""
+
 
 class Failure(Struct, frozen=True, kw_only=True):
     """The failure of a call; also the JSON document that error plugs forward."""
@@ -73,6 +76,10 @@ class Message(Struct, frozen=True, kw_only=True):
     """The sender gave an idempotency key: the function runs once for all messages with it."""
     traceparent: str = ""
     sent_at: datetime | None = None
+    due: str = ""
+    """The due time of a scheduled run, as ISO text in the time zone of its schedule."""
+    scheduled: bool = False
+    """The scheduler sent it, so a pause of the schedule cancels it."""
     reason: str = ""
     """In a dead-letter queue: the reason."""
     origin: str = ""
@@ -81,10 +88,12 @@ class Message(Struct, frozen=True, kw_only=True):
     """The call that this one repeats."""
     extra: dict[str, str] = {}
     """String headers of other programs, unchanged."""
+    delayed_until: datetime | None = None
+    """Only in listings of a queue: the due time of a delayed message."""
 
 
 class Outgoing(Struct, frozen=True, kw_only=True):
-    """A message to publish to a queue after `delay` seconds."""
+    """A message to publish to a queue; with a `delay` in seconds it becomes a `Timer` first."""
 
     queue: str
     message: Message
@@ -93,3 +102,18 @@ class Outgoing(Struct, frozen=True, kw_only=True):
     def repeated(self) -> Outgoing:
         """Return it flagged as a repeat: its receiver first checks whether the call was done."""
         return structs.replace(self, message=structs.replace(self.message, again=True))
+
+
+class Timer(Struct, frozen=True):
+    """A message that waits in the database until it is due."""
+
+    queue: str
+    message: Message
+    due_at: datetime
+    place: int = 0
+    """The order among messages that were sent together."""
+
+    @property
+    def outgoing(self) -> Outgoing:
+        """The message to publish when it is due."""
+        return Outgoing(queue=self.queue, message=self.message)

@@ -14,16 +14,20 @@ from flowctl.model.calls import Call
 from flowctl.model.canvas import COMPLETE
 from flowctl.model.flow import Plug, Track
 from flowctl.model.naming import socket_queue, target_place
-from flowctl.model.states import TERMINAL
-from flowctl.services import calls, queued, queues, renames
+from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.services import calls, queued, renames
 from flowctl.services.control import Control
 from flowctl.services.waiting import ConditionState
 
 
 class RunProgress:
-    """Follows one run, given as for `calls.run`."""
+    """Follows one run, given as for `calls.run`.
 
-    def __init__(self, control: Control, name: str) -> None:
+    Without `waits_for_joins`, a value that waits in a join counts as ended.
+    """
+
+    def __init__(self, control: Control, name: str, *, waits_for_joins: bool = True) -> None:
+        self._waits_for_joins = waits_for_joins
         self._control, self._name = control, name
         self._recorded = 0
         self._active_at = 0.0
@@ -37,7 +41,7 @@ class RunProgress:
         """
         control, now = self._control, self._control.clock.monotonic()
         found = calls.run(control, self._name)
-        if unfinished := sum(call.status not in TERMINAL for call in found):
+        if unfinished := sum(map(self._is_unfinished, found)):
             self._active_at = now
             return ConditionState(False, f"{unfinished} of {len(found)} calls not finished")
         missing = _missing_calls(found)
@@ -49,6 +53,11 @@ class RunProgress:
                 return ConditionState(False, f"{plural(missing, 'call')} not started")
         return ConditionState(True, f"run {self._name} is done")
 
+    def _is_unfinished(self, call: Call) -> bool:
+        if call.status is CallStatus.WAITING and call.started_at is None:
+            return self._waits_for_joins
+        return call.status not in TERMINAL
+
 
 def _missing_calls(found: Sequence[Call]) -> int:
     """Return the number of outputs without a record; a retry is not the output of a call."""
@@ -59,7 +68,10 @@ def _missing_calls(found: Sequence[Call]) -> int:
 def _may_be_queued(control: Control, found: Sequence[Call], names: set[str]) -> bool:
     """Return whether outputs of these calls are in the outbox, or the queues contain any message."""
     owners = set(control.store.traffic.unsent_owners(names).values())
-    return any(call.id in owners for call in found) or bool(queues.waiting(control, names))
+    if any(call.id in owners for call in found):
+        return True
+    # Not timers: a call that waits for a retry has a record.
+    return any(depth.total for depth in control.broker.depth(names).values())
 
 
 def _next_queues(control: Control, found: Sequence[Call]) -> set[str]:

@@ -27,7 +27,16 @@ from flowctl.recipe.diff import Changes, diff, refuse_stale, revert
 from flowctl.recipe.draft_edits import with_new_names
 from flowctl.recipe.new_names import in_turn
 from flowctl.recipe.renames import renames as renames_in
-from flowctl.services import affected, change_log, queues, recipes, renames, renaming, trash
+from flowctl.services import (
+    affected,
+    change_log,
+    queue_contents,
+    queues,
+    recipes,
+    renames,
+    renaming,
+    trash,
+)
 from flowctl.services.control import Control
 from flowctl.services.networks import refuse_while_waiting
 
@@ -95,6 +104,12 @@ def redo(control: Control, number: int = 0, *, force: bool = False) -> list[Entr
             raise Refused(f"change {entry.id} was not undone", remedy="flowctl history")
         _reverse(control, entry, again=True, force=force)
     return chosen
+
+
+def effect(control: Control, entry: Entry) -> str:
+    """Return the result of a change that was just undone or redone; for messages, where they are now."""
+    undone_by = change_log.find(control, entry.id).undone_by if entry.shift else 0
+    return change_log.find(control, undone_by).result if undone_by else entry.result
 
 
 def due(control: Control) -> Due:
@@ -202,7 +217,7 @@ def _move_back(control: Control, entry: Entry, shift: Shift) -> int:
         )
     queues.ensure(control, [shift.source])
     moved = [id_ for id_ in shift.ids if id_ in found]
-    return control.broker.move(shift.target, shift.source, ids=moved) if moved else 0
+    return queue_contents.move(control, shift.target, shift.source, ids=moved) if moved else 0
 
 
 def _agent(control: Control, entry: Entry, *, again: bool) -> None:

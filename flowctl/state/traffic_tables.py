@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from peewee import BigIntegerField, CompositeKey, DoubleField, TextField
+from peewee import BigIntegerField, BooleanField, CompositeKey, DoubleField, TextField
 
 from flowctl.model.journal import Difference, Shift
 from flowctl.model.messages import Failure, Message, Outgoing
@@ -63,6 +63,23 @@ class OutboxRow(Table):
     queue = TextField()
     created_at = TimeColumn()
     outgoing = JsonColumn(Outgoing)
+
+    class Meta:
+        primary_key = CompositeKey("message_id", "attempt", "queue")
+
+
+class TimerRow(Table):
+    """Messages that wait for a delay or a retry; `run_id` and `canvas` are for cancellations."""
+
+    message_id = TextField()
+    attempt = BigIntegerField()
+    queue = TextField()
+    due_at = TimeColumn()
+    place = BigIntegerField()
+    in_trash = BigIntegerField()
+    run_id = TextField()
+    canvas = TextField()
+    message = JsonColumn(Message)
 
     class Meta:
         primary_key = CompositeKey("message_id", "attempt", "queue")
@@ -168,6 +185,9 @@ class FireRow(Table):
     socket = TextField()
     due_at = TimeColumn()
     call_id = TextField()
+    sent_at = TimeColumn(null=True)
+    waiting_since = TimeColumn(null=True)
+    backfill = BooleanField()
 
     class Meta:
         primary_key = CompositeKey("socket", "due_at")

@@ -1,9 +1,8 @@
 """Names and arguments of queues in RabbitMQ, delays, and translation of its errors. Pure.
 
-Every queue is a durable quorum queue, reached through the default exchange. Delayed messages wait
-in one queue per delay level (`flowctl.delay.<ms>ms`) and then pass `flowctl.due`, to which every
-queue is bound under its own name. If the target was deleted meanwhile, they go to `flowctl.lost`,
-so that they never block the messages behind them.
+Every queue is a durable quorum queue, reached through the default exchange. Messages that earlier releases
+delayed wait in one queue per delay level (`flowctl.delay.<ms>ms`) and then pass `flowctl.due`, to which every
+queue is bound under its own name. If the target was deleted meanwhile, they go to `flowctl.lost`.
 
 The default exchange reaches every queue. So the accounts of people publish to the exchanges
 `flowctl.network.NAME`, to which only the queues of that network are bound. Topic permissions would not be
@@ -27,6 +26,7 @@ from flowctl.errors import (
     FlowError,
     QueueMismatch,
 )
+from flowctl.model.messages import BROKER_REASONS
 
 DUE = "flowctl.due"
 """The exchange that routes a delayed message to its queue."""
@@ -45,11 +45,10 @@ LONGEST_DELAY = 2**32 - 1
 _DELIVERY_LIMIT = 1_000_000
 """Disables the limit of RabbitMQ 4, which drops a message after 20 returns; flowctl counts attempts."""
 
-_SAFE_DEAD_LETTERS = {
-    "x-dead-letter-strategy": "at-least-once",
-    # Required for at-least-once dead lettering; without a length nothing is refused.
-    "x-overflow": "reject-publish",
-}
+OVERFLOW, REJECT = "x-overflow", "reject-publish"
+"""Without this argument, a length that a policy sets makes the broker drop the oldest messages."""
+# At-least-once dead lettering requires this overflow.
+_SAFE_DEAD_LETTERS = {"x-dead-letter-strategy": "at-least-once", OVERFLOW: REJECT}
 _MISMATCH = re.compile(
     r"inequivalent arg '(?P<name>[^']+)'.*?received (?P<wanted>.+?) but current is (?P<found>.+)$",
     re.DOTALL,
@@ -66,8 +65,10 @@ _SIZE = re.compile(r"message size \d+ is larger than .*?(\d+)")
 def queue_arguments(spec: QueueSpec) -> dict[str, Any]:
     """Return the arguments with which a queue is declared."""
     arguments: dict[str, Any] = {"x-queue-type": "quorum", "x-delivery-limit": _DELIVERY_LIMIT}
+    if spec.name != LOST:  # earlier releases fail if this queue has other arguments
+        arguments[OVERFLOW] = REJECT
     if spec.max_length:
-        arguments |= {"x-max-length": spec.max_length, "x-overflow": "reject-publish"}
+        arguments["x-max-length"] = spec.max_length
     if spec.ttl:
         arguments["x-message-ttl"] = max(1, round(spec.ttl * 1000))
     if spec.dead_letter:
@@ -78,14 +79,12 @@ def queue_arguments(spec: QueueSpec) -> dict[str, Any]:
     return arguments
 
 
-def level_arguments(level: int) -> dict[str, Any]:
-    """Return the arguments of the queue for a delay of `level` milliseconds."""
-    return _SAFE_DEAD_LETTERS | {
-        "x-queue-type": "quorum",
-        "x-delivery-limit": _DELIVERY_LIMIT,
-        "x-message-ttl": level,
-        "x-dead-letter-exchange": DUE,
-    }
+def earlier_arguments(spec: QueueSpec) -> dict[str, Any]:
+    """Return the arguments with which earlier releases declared a queue; such a queue stays in use."""
+    arguments = queue_arguments(spec)
+    if not (spec.max_length or spec.dead_letter):
+        arguments.pop(OVERFLOW, None)
+    return arguments
 
 
 def network_exchange(queue: str) -> str:
@@ -131,6 +130,16 @@ UNTRUSTED = (
     "and use a host name that is in its certificate"
 )
 """The remedy if the certificate of a server cannot be verified."""
+_LIMITED = "raise the limit (rabbitmqctl set_vhost_limits, set_user_limits), or stop or delete some processors"
+
+
+def is_limit(text: str) -> bool:
+    """Return whether a message of the broker names a limit of connections, channels or queues.
+
+    >>> is_limit("queue limit in vhost 'a' (1) is reached"), is_limit("inequivalent arg 'x-delivery-limit'")
+    (True, False)
+    """
+    return re.search(r" limit .*is reached|has reached the maximum", text) is not None
 
 
 class ConnectionLoss(msgspec.Struct, frozen=True):
@@ -144,6 +153,8 @@ class ConnectionLoss(msgspec.Struct, frozen=True):
     def error(self, place: str) -> BrokerUnavailable:
         """Return the error for callers; `place` is the redacted URL."""
         text = f"{place}: {self.reason}"
+        if is_limit(self.reason):
+            return BrokerUnavailable(text, remedy=_LIMITED)
         if not self.denied:
             is_untrusted = "certificate verify failed" in self.reason
             other = "check that RabbitMQ is running and the address is correct"
@@ -180,7 +191,10 @@ def refusal(queue: str, code: int, text: str) -> FlowError:
     """Return the error for an operation on a queue that failed for an unknown reason."""
     if code == REFUSED:
         return denied(text)
-    return BrokerUnavailable(f'queue "{queue}": the broker returned error {code}: {text}')
+    return BrokerUnavailable(
+        f'queue "{queue}": the broker returned error {code}: {text}',
+        remedy=_LIMITED if is_limit(text) else "",
+    )
 
 
 def denied(text: str) -> BrokerDenied:
@@ -214,11 +228,16 @@ def word(server: Mapping[str, Any], key: str) -> str:
     return value.decode(errors="replace") if isinstance(value, bytes) else str(value)
 
 
-def expired_from(headers: Mapping[str, Any]) -> str:
-    """Return the queue in which a message expired, or nothing; delay queues do not count."""
-    queue = headers.get("x-first-death-queue")
-    expired = headers.get("x-first-death-reason") == "expired"
-    return queue if expired and isinstance(queue, str) and not queue.startswith(DELAY) else ""
+def death_of(headers: Mapping[str, Any]) -> tuple[str, str] | None:
+    """Return why the broker made a message a dead letter, and its queue; delay queues do not count."""
+    deaths = headers.get("x-death")
+    if isinstance(deaths, list) and deaths and isinstance(deaths[0], dict):  # the latest is first
+        reason, queue = deaths[0].get("reason"), deaths[0].get("queue")
+    else:
+        reason, queue = headers.get("x-first-death-reason"), headers.get("x-first-death-queue")
+    if reason in BROKER_REASONS and isinstance(queue, str) and not queue.startswith(DELAY):
+        return str(reason), queue
+    return None
 
 
 def _value(text: str) -> str:
