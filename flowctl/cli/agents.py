@@ -14,7 +14,7 @@ from flowctl.cli.output import say, show_done
 from flowctl.cli.parameters import Interrupt, Yes
 from flowctl.cli.session import session_of
 from flowctl.model.fleet import Agent
-from flowctl.services import fleet, running_calls
+from flowctl.services import fleet, operations, running_calls
 from flowctl.views.table import builtin
 
 app = command_app(group=True)
@@ -71,11 +71,14 @@ def rm(
 
 def request_agents(ctx: typer.Context, names: list[str], verb: str, *, force: bool = False) -> None:
     """Drain, resume or stop agents, and print the expected effect."""
-    session = session_of(ctx)
+    session, operation = session_of(ctx), operations.find(verb, "agent")
     with session.control() as control:
 
         def one(name: str) -> None:
-            found: Agent = running_calls.request(control, verb, "agent", name, force=force)
+            run = partial(operation.run, control, name, "")
+            found: Agent = (
+                running_calls.interrupting(control, "agent", name, run) if force else run()
+            )
             show_done(session.flags, "agent", name, fleet.expected(found), builtin(found))
             if not force and (awaited := running_calls.awaited(control, verb, "agent", name)):
                 say(session.flags, awaited)

@@ -190,6 +190,7 @@ def _act(
     force: bool = False,
     amounts: Mapping[str, str] = {},
 ) -> None:
+    operation = operations.find(verb, "processor")
     session = session_of(ctx)
     if len(names) > 1 and is_kind(names[0]) and kind_of(names[0]) == "processor":
         names = names[1:]
@@ -199,8 +200,11 @@ def _act(
         since = health.before(control) if wait else health.NOTHING_BEFORE
 
         def one(name: str) -> None:
-            found: Processor = running_calls.request(
-                control, verb, "processor", _bare(name), amounts.get(name, ""), force=force
+            run = partial(operation.run, control, _bare(name), amounts.get(name, ""))
+            found: Processor = (
+                running_calls.interrupting(control, "processor", _bare(name), run)
+                if force
+                else run()
             )
             changed.append(found)
             now = health.reached(control, found.network, found.name).sentence

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 
 import typer
 
@@ -10,7 +11,7 @@ from flowctl.cli.batch import for_each
 from flowctl.cli.output import say, show_done
 from flowctl.cli.parameters import seconds
 from flowctl.cli.session import Session, session_of
-from flowctl.services import health, running_calls
+from flowctl.services import health, operations, running_calls
 from flowctl.services.control import Control
 from flowctl.services.network_requests import Requested
 from flowctl.views.table import builtin
@@ -20,13 +21,16 @@ def request_networks(
     ctx: typer.Context, names: Sequence[str], verb: str, *, wait: bool, timeout: str, force: bool
 ) -> None:
     """Apply an operation to the processors of some networks."""
-    session, limit = session_of(ctx), seconds(timeout)
+    session, operation, limit = session_of(ctx), operations.find(verb, "network"), seconds(timeout)
     with session.control(timeout=limit) as control:
         changed: list[str] = []
         since = health.before(control) if wait else health.NOTHING_BEFORE
 
         def one(name: str) -> None:
-            done: Requested = running_calls.request(control, verb, "network", name, force=force)
+            run = partial(operation.run, control, name, "")
+            done: Requested = (
+                running_calls.interrupting(control, "network", name, run) if force else run()
+            )
             changed.append(name)
             document = {
                 "processors": [builtin(item) for item in done.processors],

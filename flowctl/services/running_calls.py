@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Any
+from collections.abc import Callable, Sequence
+from typing import TypeVar
 
 from flowctl.formatting import first_of, plural
 from flowctl.model.call_queries import CallFilter
 from flowctl.model.fleet import Worker
 from flowctl.model.flow import Processor
 from flowctl.model.states import ALIVE, CallStatus, WorkerStatus
-from flowctl.services import fleet, operations, processors
+from flowctl.services import fleet, processors
 from flowctl.services.control import Control
 
+T = TypeVar("T")
 ENDING = frozenset({"stop", "restart"})
 """The operations that end workers."""
 _MOST_READ = 1000
@@ -74,19 +75,14 @@ def of_ending_workers(control: Control, found: Sequence[Processor]) -> str:
     return f"waits for {describe(control, workers)}; to interrupt: {remedy}"
 
 
-def request(
-    control: Control, verb: str, kind: str, name: str, argument: str = "", *, force: bool
-) -> Any:
-    """Run an operation and return its result; with `force`, its workers interrupt their calls."""
-    operation = operations.find(verb, kind)
-    if not force:
-        return operation.run(control, name, argument)
+def interrupting(control: Control, kind: str, name: str, end: Callable[[], T]) -> T:
+    """Call `end`, which stops or restarts an object, and have its workers interrupt their calls."""
 
-    def run_by_force() -> Any:
+    def work() -> T:
         for worker in workers_of(control, kind, name):
             fleet.kill_worker(control, worker.name)
-        return operation.run(control, name, argument)
+        return end()
 
     control.refuse_readonly()
     # In one transaction: an agent leaves no time to clean up unless the worker is to end anyway.
-    return control.store.journal.locked(run_by_force)
+    return control.store.journal.locked(work)

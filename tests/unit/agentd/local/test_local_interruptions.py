@@ -35,7 +35,7 @@ def test_timeouts_clean_up_and_quote_the_lines_of_their_processor(tmp_path: Path
     command = Command(tmp_path / "home")
     try:
         inputs = ("--input", "first.catching=1", "--input", "first.awaiting=1")
-        shown = command.run("try", "-", *inputs, stdin=recipe).stdout
+        shown = command("try", "-", *inputs, stdin=recipe).out
     finally:
         command.close()
     assert shown.count("timeout: it ran longer than 0.2 s") == 2
