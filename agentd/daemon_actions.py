@@ -64,6 +64,7 @@ class ReportDeployment(Struct, frozen=True):
     key: Key
     status: DeploymentStatus
     reason: str = ""
+    failed_version: int = -1
 
 
 class FinishDeployment(Struct, frozen=True):

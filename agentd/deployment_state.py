@@ -22,7 +22,7 @@ from agentd.daemon_actions import (
 from agentd.exit_reasons import describe_exit, truncate
 from agentd.inputs import BuiltEnvironment, Key, Version, WorkerReport
 from flowctl.model.placement import Assignment
-from flowctl.model.states import HALTED, DeploymentStatus, Desired
+from flowctl.model.states import HALTED, DeploymentStatus, Desired, WorkerStatus
 from flowctl.planning.backoff import retry_delay
 
 KILLED_BY_USER = "was killed by a user"
@@ -101,7 +101,7 @@ class DeploymentState:
     watched: frozenset[str] = frozenset()
     waking_until: float = 0.0
     finished: bool = False
-    reported: tuple[DeploymentStatus, str] | None = None
+    reported: tuple[DeploymentStatus, str, int] | None = None
     beat_at: float = 0.0
     reported_work: tuple[int, ...] = ()
 
@@ -287,7 +287,8 @@ def _can_stay(state: DeploymentState, worker: WorkerProcess) -> bool:
     report, version, environment = worker.report, state.version, state.environment
     if report is None or report.executor_generation < 0 or version is None:
         return False  # an older release, or too early to know
-    if worker.environment is None or environment is None:
+    # A failed worker reports its error until new executors are ready, as if it were theirs.
+    if worker.environment is None or environment is None or report.status is WorkerStatus.FAILED:
         return False
     if state.wanted and state.wanted.processor.spec.resources.gpu and not report.assigns_gpus:
         return False
@@ -314,7 +315,8 @@ def set_assignment(state: DeploymentState, wanted: Assignment) -> None:
         if state.worker:
             state.worker.is_foreign = True
     state.wanted, state.removed, state.finished = wanted, False, False
-    state.reported = (wanted.deployment.status, wanted.deployment.reason)
+    recorded = wanted.deployment
+    state.reported = (recorded.status, recorded.reason, recorded.failed_version)
     if before not in (None, state.version):
         reset_failures(state)
 

@@ -178,8 +178,8 @@ class StateSync(threading.Thread):
                 self._beat(control, update)
             case ReportWorker():
                 fleet.beat_worker(self._measure(update))
-            case ReportDeployment(key, status, reason):
-                fleet.report(key.deployment, key.network, status, reason)
+            case ReportDeployment(key, status, reason, failed_version):
+                fleet.report(key.deployment, key.network, status, reason, failed_version)
             case FinishDeployment(key):
                 fleet.finish(key.deployment, key.network)
             case DeleteWorker(name):

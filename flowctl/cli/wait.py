@@ -9,6 +9,7 @@ from typing import Annotated
 
 import typer
 
+from flowctl.broker.base import Depth
 from flowctl.cli.lazy import command_app
 from flowctl.cli.output import say
 from flowctl.cli.parameters import Targets, Timeout, seconds
@@ -17,7 +18,7 @@ from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.ids import is_id
 from flowctl.model.states import TERMINAL
 from flowctl.presenters import kinds
-from flowctl.services import calls, health, processors, queues, waiting
+from flowctl.services import calls, health, processors, queue_contents, queues, waiting
 from flowctl.services.control import Control
 from flowctl.services.run_progress import RunProgress
 from flowctl.views.kinds import address
@@ -44,7 +45,10 @@ def wait(
     ] = "ready",
     timeout: Timeout = "",
 ) -> None:
-    """Wait until objects are ready, or meet the condition given with --for."""
+    """Wait until objects are ready, or meet the condition given with --for.
+
+    It ends with the reason if the condition cannot be met, as when a processor is in error.
+    """
     session = session_of(ctx)
     limit = seconds(timeout)
     probe = _probe(condition)
@@ -89,22 +93,24 @@ def _probe(condition: str) -> Probe:
 def _ready(control: Control, kind: str, name: str) -> waiting.ConditionState:
     if kind == "processor":
         found = processors.find(control, name)
-        health.refuse_broken(found)
-        everyone = health.as_they_are(control, found.network)
-        return next(
-            health.check_desired(processor)
-            for processor in everyone
-            if processor.name == found.name
-        )
+        state = health.check_processors(control, [(found.network, found.name)])
+        return health.reached(control, found.network, found.name) if state.done else state
     if kind == "network":
         control.store.flows.network(name)
-        standings = [health.check_desired(item) for item in health.as_they_are(control, name)]
-        missing = [standing for standing in standings if not standing.done]
-        return missing[0] if missing else waiting.ConditionState(True, f"network {name} is ready")
+        state = health.check_network(control, name)
+        return waiting.ConditionState(True, f"network {name} is ready") if state.done else state
     if kind == "call":
         return _done(control, kind, name)
-    status = str(kinds.sheet(control, kind, name).document.get("status", "running"))
-    return waiting.ConditionState(status == "running", f"{kind} {name} is {status}")
+    document = kinds.sheet(control, kind, name).document
+    status = str(document.get("status", "running"))
+    state = waiting.ConditionState(status == "running", f"{kind} {name} is {status}")
+    # An agent that is lost or stopped may be about to start, which is what one waits for.
+    is_failed = status in ("error", "failed", "lost") and kind != "agent"
+    if is_failed or status == "paused" or document.get("requested_status", "running") != "running":
+        reason = f": {health.gist(why)}" if (why := str(document.get("reason", ""))) else ""
+        remedy = f"flowctl show {kind} {name}"
+        return waiting.ConditionState(state.done, state.sentence + reason, remedy, waiting.GRACE)
+    return state
 
 
 def _exists(control: Control, kind: str, name: str, *, wanted: bool) -> waiting.ConditionState:
@@ -119,8 +125,10 @@ def _exists(control: Control, kind: str, name: str, *, wanted: bool) -> waiting.
 
 def _depth(control: Control, name: str, most: int) -> waiting.ConditionState:
     full = queues.find(control, name)
-    held = sum(queues.waiting(control, [full]).values())
-    return waiting.ConditionState(held <= most, f"{full} contains {held:,} messages")
+    depth = queue_contents.depths(control, [full]).get(full, Depth())
+    state = waiting.ConditionState(depth.total <= most, f"{full} contains {depth.total:,} messages")
+    needs_consumer = depth.total - depth.unacked > most  # running calls end in any case
+    return health.with_consumer(control, full, state) if needs_consumer else state
 
 
 def _done(control: Control, kind: str, name: str) -> waiting.ConditionState:

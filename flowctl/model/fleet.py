@@ -79,6 +79,8 @@ class Deployment(Record, frozen=True, kw_only=True):
     """The reason why it is not running."""
     pinned: bool = False
     """Created by a user; the scheduler does not change it."""
+    failed_version: int = -1
+    """The `version` of the processor that its error concerns; -1 without one, or from older agents."""
 
 
 class Worker(Record, frozen=True, kw_only=True):

@@ -330,6 +330,11 @@ class Processor(Record, frozen=True, kw_only=True):
     lock: Lock | None = None
     """Its lock, or that of its network; only set in a `Topology`, and by `services.locks`."""
 
+    @property
+    def version(self) -> int:
+        """Increases whenever its executors must be replaced."""
+        return self.generation + self.restarts
+
 
 class Argument(Struct, frozen=True, kw_only=True):
     """A parameter of a task."""

@@ -92,7 +92,14 @@ def _judge(
 ) -> tuple[ProcessorStatus, str]:
     if target_concurrency(processor) == 0:
         return _resting(processor, every), ""
-    broken = [deployment for deployment in active if deployment.status is DeploymentStatus.ERROR]
+    broken = [
+        deployment
+        for deployment in active
+        if deployment.status is DeploymentStatus.ERROR
+        and not 0
+        <= deployment.failed_version
+        < processor.version  # its agent has yet to try this one
+    ]
     if broken:
         first = min(broken, key=lambda deployment: deployment.name)
         return ProcessorStatus.ERROR, f"{first.name} on {first.agent}: {first.reason}"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Sequence
+from functools import partial
 
 from msgspec import Struct, structs
 
@@ -11,7 +12,8 @@ from flowctl.errors import Refused
 from flowctl.model.embedding import with_totals
 from flowctl.model.fleet import Deployment, Worker
 from flowctl.model.flow import Processor
-from flowctl.model.states import DeploymentStatus, Desired, ProcessorStatus
+from flowctl.model.states import HALTED, DeploymentStatus, Desired, ProcessorStatus, WorkerStatus
+from flowctl.planning import blocked
 from flowctl.planning.health import health as judge
 from flowctl.services import fleet, obstacles, processors, waiting
 from flowctl.services.control import Control
@@ -20,6 +22,8 @@ _SHOWN = 5
 """The maximum number of names in a sentence."""
 KEEPS_RUNNING = ("the previous version keeps running", "the version before keeps serving")
 """The first line of an error while the previous version still runs; older agents write the second."""
+_RECONNECT = 15.0
+"""Seconds that a worker may be without database or broker before waiting for it ends."""
 
 _RESTING = {
     Desired.PAUSED: frozenset({ProcessorStatus.PAUSED}),
@@ -67,8 +71,8 @@ class Before(Struct, frozen=True, kw_only=True):
     requested: dict[tuple[str, str], Desired]
     workers: frozenset[tuple[str, int]]
     """Names and process IDs."""
-    broken: frozenset[str]
-    """Receipts of the failed deployments; they are out of date after a change of the processor."""
+    broken: frozenset[tuple[str, str]]
+    """Receipts and reasons of failed deployments, for agents of earlier releases: they report no version."""
 
 
 def before(control: Control, network: str = "") -> Before:
@@ -79,7 +83,11 @@ def before(control: Control, network: str = "") -> Before:
         versions={(item.network, item.name): _version(item) for item in found},
         requested={(item.network, item.name): item.requested_status for item in found},
         workers=frozenset((item.name, item.pid) for item in control.store.fleet.workers(network)),
-        broken=frozenset(i.receipt for i in deployments if i.status is DeploymentStatus.ERROR),
+        broken=frozenset(
+            (item.receipt, item.reason)
+            for item in deployments
+            if item.status is DeploymentStatus.ERROR and item.failed_version < 0
+        ),
     )
 
 
@@ -98,14 +106,10 @@ def await_processors(
 
     Raises:
         TimedOut: the time is up; the message tells what is missing.
-        Refused: one is in error, so waiting cannot help.
+        Refused: one is in error, or lacks a place, an agent or a scheduler.
     """
 
-    def look() -> waiting.ConditionState:
-        found = [control.store.flows.processor(name, network) for network, name in names]
-        every = [item for one in found for item in processors.with_copies(control, one)]
-        return _standing(control, every, since)
-
+    look = partial(check_processors, control, names, since)
     return waiting.until(look, control.clock, timeout=timeout, on_change=on_change)
 
 
@@ -121,13 +125,27 @@ def await_network(
 
     Raises:
         TimedOut: the time is up; the message tells what is missing.
-        Refused: one is in error, so waiting cannot help.
+        Refused: one is in error, or lacks a place, an agent or a scheduler.
     """
 
-    def look() -> waiting.ConditionState:
-        return _standing(control, control.store.flows.processors(network), since)
-
+    look = partial(check_network, control, network, since)
     return waiting.until(look, control.clock, timeout=timeout, on_change=on_change)
+
+
+def check_processors(
+    control: Control, names: Sequence[tuple[str, str]], since: Before = NOTHING_BEFORE
+) -> waiting.ConditionState:
+    """Return whether these (network, processor) are in their desired state; `Refused` if one is in error."""
+    found = [control.store.flows.processor(name, network) for network, name in names]
+    every = [item for one in found for item in processors.with_copies(control, one)]
+    return _standing(control, every, since)
+
+
+def check_network(
+    control: Control, network: str, since: Before = NOTHING_BEFORE
+) -> waiting.ConditionState:
+    """Return the same as `check_processors` for all processors of a network."""
+    return _standing(control, control.store.flows.processors(network), since)
 
 
 def _standing(
@@ -136,17 +154,90 @@ def _standing(
     seen = [_seen_now(control, processor, since) for processor in found]
     for processor in seen:
         refuse_broken(processor)
-    missing = [standing for item in seen if not (standing := check_desired(item)).done]
+    missing = [(item, state) for item in seen if not (state := _check_placed(control, item)).done]
     if missing:
-        return _hindered(control, missing[0])
-    if late := [item.name for item in seen if _is_served_by_old(control, item, since)]:
-        return waiting.ConditionState(False, f"the workers of {late[0]} are being replaced")
-    if late := _with_old_plugs(control, seen):
-        return waiting.ConditionState(
-            False, f"the workers of {late[0]} have not read its plugs yet"
-        )
+        return _blocked(control, missing) or _hindered(control, missing[0][1])
+    late = [item for item in seen if _is_served_by_old(control, item, since)]
+    sentence = "the workers of {} are being replaced"
+    if not late and (names := _with_old_plugs(control, seen)):
+        sentence = "the workers of {} have not read its plugs yet"
+        late = [item for item in seen if item.name in names]
+        if not late:  # a sender in another network
+            return waiting.ConditionState(False, sentence.format(names[0]))
+    if late:
+        missing = [
+            (item, waiting.ConditionState(False, sentence.format(item.name))) for item in late
+        ]
+        return _blocked(control, missing) or missing[0][1]
     working = [item for item in seen if not item.spec.network]
     return waiting.ConditionState(True, _reached(working) or "the network has no processors")
+
+
+def _check_placed(control: Control, processor: Processor) -> waiting.ConditionState:
+    """Return the same as `check_desired`, but not done while it runs on agents that no longer fit."""
+    state = check_desired(processor)
+    if state.done and _must_move(control, processor):
+        return waiting.ConditionState(False, f"{processor.name} is being moved")
+    return state
+
+
+def _must_move(control: Control, processor: Processor) -> bool:
+    spec = processor.spec
+    if not (spec.host or spec.labels or spec.container.image):
+        return False
+    deployments = control.store.fleet.deployments(processor.network, processor.name)
+    return blocked.must_move(processor, deployments, fleet.agents(control))
+
+
+def _blocked(
+    control: Control, missing: Sequence[tuple[Processor, waiting.ConditionState]]
+) -> waiting.ConditionState | None:
+    """Return the state of the first of these processors that cannot get further, with the obstacle."""
+    agents, has_scheduler = fleet.agents(control), fleet.leader(control) is not None
+    is_short = any(blocked.lacks_room(processor) for processor, _ in missing)
+    is_full = is_short and not blocked.is_freeing_room(control.store.fleet.deployments(), agents)
+    for processor, state in missing:
+        place = processor.network, processor.name
+        why = obstacles.Reason(what="", remedy=f"flowctl why {processor.name}")
+        if not has_scheduler and (
+            blocked.needs_scheduler(processor) or _must_move(control, processor)
+        ):
+            return _stopped_by(obstacles.NO_SCHEDULER, state)
+        if is_full and blocked.lacks_room(processor):  # its sentence has the shortage
+            return _stopped_by(obstacles.without_agent(agents) or why, state)
+        own, now = control.store.fleet.deployments(*place), control.clock.now()
+        if what := blocked.absent_agent(own, agents, now, has_scheduler=has_scheduler):
+            return _stopped_by(structs.replace(obstacles.NO_AGENT, what=what), state)
+        for worker in control.store.fleet.workers(*place):
+            if worker.status is WorkerStatus.UNREACHABLE:
+                what = f"its worker cannot work: {gist(worker.reason)}"
+                return _stopped_by(structs.replace(why, what=what), state, _RECONNECT)
+    return None
+
+
+def _stopped_by(
+    reason: obstacles.Reason, state: waiting.ConditionState, grace: float = 0.0
+) -> waiting.ConditionState:
+    sentence = "; ".join(filter(None, (state.sentence, reason.what)))
+    return waiting.ConditionState(False, sentence, reason.remedy, grace or waiting.GRACE)
+
+
+def with_consumer(
+    control: Control, queue: str, state: waiting.ConditionState
+) -> waiting.ConditionState:
+    """Return a condition that needs the consumer of a queue, with the obstacle if that takes no messages."""
+    what = unserved_queue(control, queue)
+    if not what:
+        return state
+    network, name = _reader(control, queue)
+    if not name:
+        return _stopped_by(obstacles.Reason(what=what, remedy=f"flowctl queue peek {queue}"), state)
+    found = _seen_now(control, control.store.flows.processor(name, network), NOTHING_BEFORE)
+    desired = check_desired(found)
+    if found.closed or desired.done or found.status is ProcessorStatus.ERROR:
+        return _stopped_by(obstacles.Reason(what=what, remedy=f"flowctl why {name}"), state)
+    both = structs.replace(state, sentence=f"{state.sentence}; {desired.sentence}")
+    return _blocked(control, [(found, both)]) or state
 
 
 def _with_old_plugs(control: Control, found: Sequence[Processor]) -> list[str]:
@@ -229,7 +320,10 @@ def _seen_now(control: Control, processor: Processor, since: Before) -> Processo
     )
     deployments = [
         structs.replace(item, status=DeploymentStatus.STARTING)
-        if item.status is DeploymentStatus.ERROR and item.receipt in since.broken and is_changed
+        if item.status is DeploymentStatus.ERROR
+        and item.failed_version < 0
+        and (item.receipt, item.reason) in since.broken
+        and is_changed
         else item
         for item in control.store.fleet.deployments(*mine)
     ]
@@ -281,7 +375,7 @@ def _version(processor: Processor) -> tuple[int, int]:
 
 def refuse_broken(processor: Processor) -> None:
     """Raise `Refused` if a processor has an error that needs to be fixed."""
-    if processor.status is ProcessorStatus.ERROR and processor.requested_status is Desired.RUNNING:
+    if processor.status is ProcessorStatus.ERROR and processor.requested_status not in HALTED:
         raise Refused(
             f"processor {processor.name} is in error: {gist(processor.error)}",
             remedy=f"flowctl show processor {processor.name}",

@@ -23,7 +23,7 @@ from flowctl.model.ids import RunId, new_id
 from flowctl.model.naming import links_networks
 from flowctl.model.states import CallStatus, ProcessorStatus
 from flowctl.recipe import canvases
-from flowctl.services import calls, health, local_daemons, recipes, sockets, waiting
+from flowctl.services import calls, health, local_daemons, queues, recipes, sockets, waiting
 from flowctl.services.calls import Payload
 from flowctl.services.control import Control, open_control
 from flowctl.services.host_limits import usable_cpus
@@ -233,7 +233,8 @@ def _await_end_of_run(
         last[:] = [count]
         sentence = _standing(control, spec, count)
         on_progress(Progress(count=count, seeds=seeds, sentence=sentence))
-        return waiting.ConditionState(bool(seeds) and count.is_quiet(seeds), sentence)
+        state = waiting.ConditionState(bool(seeds) and count.is_quiet(seeds), sentence)
+        return state if state.done or count.running else _with_consumers(control, spec, state)
 
     try:
         waiting.until(look, control.clock, timeout=timeout, longest=0.25)
@@ -241,6 +242,20 @@ def _await_end_of_run(
         if seeds:
             raise
     return last[0]
+
+
+def _with_consumers(
+    control: Control, spec: NetworkSpec, state: waiting.ConditionState
+) -> waiting.ConditionState:
+    """Return the state of a run, with the obstacle if a message waits for a processor that cannot run."""
+    flows = control.store.flows
+    names = [item.queue for item in flows.sockets(spec.name)]
+    names += [item.queue for item in flows.plugs(spec.name)]
+    stalled = waiting.ConditionState(False, "the run cannot end")
+    found = (
+        health.with_consumer(control, name, stalled) for name in queues.waiting(control, names)
+    )
+    return next((item for item in found if item.is_blocked), state)
 
 
 def _standing(control: Control, spec: NetworkSpec, count: RunCount) -> str:

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import math
 import threading
 from collections.abc import Callable
 
 from msgspec import Struct
 
 from flowctl.clock import Clock, until_deadline
-from flowctl.errors import TimedOut
+from flowctl.errors import Refused, TimedOut
 
 LONGER = "increase --timeout"
 SHORTEST = 0.005
 LONGEST = 0.1
+GRACE = 5.0
+"""Seconds that an obstacle must last: daemons may be starting, and may not have seen a change yet."""
 
 
 class ConditionState(Struct, frozen=True):
@@ -22,7 +25,14 @@ class ConditionState(Struct, frozen=True):
     sentence: str
     """The current state."""
     remedy: str = LONGER
-    """The remedy for a timeout."""
+    """The remedy for a timeout, or for the obstacle."""
+    grace: float = math.inf
+    """If it is finite, an obstacle prevents the condition: waiting ends after so many seconds without a change."""
+
+    @property
+    def is_blocked(self) -> bool:
+        """Whether an obstacle prevents the condition."""
+        return self.grace < math.inf
 
 
 def until(
@@ -40,18 +50,22 @@ def until(
 
     Raises:
         TimedOut: the time is up; the message contains the last sentence.
+        Refused: an obstacle prevents the condition.
     """
-    began, pause, told = clock.monotonic(), SHORTEST, ""
-    never = threading.Event()
+    began, pause, sentence = clock.monotonic(), SHORTEST, ""
+    blocked_at, never = math.inf, threading.Event()
     while True:
-        standing = probe()
-        if standing.done:
-            return standing.sentence
-        if standing.sentence != told:
-            told = standing.sentence
-            on_change(told)
-        if (timeout and clock.monotonic() - began >= timeout) or not until_deadline():
-            spent = timeout or round(clock.monotonic() - began, 1)
-            raise TimedOut(f"after {spent:g} s: {told}", remedy=standing.remedy)
+        state, now = probe(), clock.monotonic()
+        if state.done:
+            return state.sentence
+        if state.sentence != sentence:
+            sentence, blocked_at = state.sentence, math.inf
+            on_change(sentence)
+        blocked_at = min(blocked_at, now) if state.is_blocked else math.inf
+        if now - blocked_at >= state.grace:
+            raise Refused(sentence, remedy=state.remedy)
+        if (timeout and now - began >= timeout) or not until_deadline():
+            spent = timeout or round(now - began, 1)
+            raise TimedOut(f"after {spent:g} s: {sentence}", remedy=state.remedy)
         never.wait(pause)
         pause = min(pause * 1.5, longest)

@@ -224,14 +224,26 @@ class Fleets(Repository):
 
     @writing
     def report(
-        self, deployment_name: str, network: str, status: DeploymentStatus, reason: str = ""
+        self,
+        deployment_name: str,
+        network: str,
+        status: DeploymentStatus,
+        reason: str = "",
+        failed_version: int = -1,
     ) -> None:
         """Write the observed status of a deployment; a deleted deployment is ignored."""
         where = exactly(DeploymentRow, network=network, name=deployment_name)
         for old in load(self.database, Deployment, DeploymentRow, *where):
-            if (old.status, old.reason) == (status, reason):
+            if (old.status, old.reason, old.failed_version) == (status, reason, failed_version):
                 continue
-            update(self.database, DeploymentRow, where, status=status, reason=reason)
+            update(
+                self.database,
+                DeploymentRow,
+                where,
+                status=status,
+                reason=reason,
+                failed_version=failed_version,
+            )
             record_status(self.database, "deployment", [old], status, reason)
 
     @writing

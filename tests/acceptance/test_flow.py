@@ -216,6 +216,16 @@ def test_code_comes_from_git_with_its_requirements(cluster: Cluster, tmp_path: P
         assert net.say("call", "a.version") == "2\n"
 
 
+def test_each_attempt_to_repair_code_reports_its_own_outcome(cluster: Cluster) -> None:
+    with stage(cluster, "repaired") as net:
+        for first_line in ("import one", "import two", "import two  # again", ""):
+            code = {"source": {"code": f"{first_line}\ndef f(x): return x"}, "sockets": {"f": "f"}}
+            file = str(net.write({"a": code}))
+            done = cluster.invoke("apply", file, "-y", "--wait", "--timeout", "120s")
+            assert done.returncode == (5 if first_line else 0), done.stderr
+            assert not first_line or f"No module named '{first_line.split()[1]}'" in done.stderr
+
+
 def git(folder: Path, *words: str) -> str:
     identity = ("-c", "user.name=Ada", "-c", "user.email=ada@example.org")
     done = subprocess.run(

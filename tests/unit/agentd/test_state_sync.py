@@ -230,7 +230,7 @@ def test_a_letter_does_not_put_off_the_next_look(bench: Bench) -> None:
 
 def test_letters_arrive_as_what_they_are(bench: Bench) -> None:
     bench.state_sync.send(ReportAgent(AgentStatus.RUNNING, "all well"))
-    bench.state_sync.send(ReportDeployment(KEY, DeploymentStatus.ERROR, "why"))
+    bench.state_sync.send(ReportDeployment(KEY, DeploymentStatus.ERROR, "why", 3))
     bench.state_sync.send(ReportWorker(BEAT, (1,), measure=True))
     bench.state_sync.send(FinishDeployment(KEY))
     bench.state_sync.send(DeleteWorker(BEAT.name))
@@ -243,7 +243,9 @@ def test_letters_arrive_as_what_they_are(bench: Bench) -> None:
         {"disk": "ssd"},
     )
     assert beat.resources.memory_total > 0
-    assert bench.store.named("report") == [("parse.deploy1", "shop", DeploymentStatus.ERROR, "why")]
+    assert bench.store.named("report") == [
+        ("parse.deploy1", "shop", DeploymentStatus.ERROR, "why", 3)
+    ]
     assert bench.store.named("beat_worker")[0][0].memory > 0
     assert bench.store.named("finish") == [("parse.deploy1", "shop")]
     assert bench.store.named("forget_worker") == [(BEAT.name,)]
@@ -269,7 +271,7 @@ def test_while_the_database_is_away_the_newest_word_waits(bench: Bench) -> None:
     bench.store.broken = None
     assert bench.turn() == [AssignmentsRead((assigned(),), Desired.RUNNING)]
     assert [beat.sentence for (beat,) in bench.store.named("beat")] == ["beat 99"]
-    assert [words[-1] for words in bench.store.named("report")] == ["report 99"]
+    assert [words[3] for words in bench.store.named("report")] == ["report 99"]
 
 
 def test_an_older_schema_is_reported_and_waited_for(bench: Bench) -> None:

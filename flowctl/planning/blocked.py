@@ -1,0 +1,71 @@
+"""Why a processor cannot reach its desired state until a person acts."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+
+from flowctl.model.fleet import Agent, Deployment
+from flowctl.model.flow import Processor
+from flowctl.model.states import GONE, AgentStatus, Desired, ProcessorStatus
+from flowctl.planning.desired_concurrency import is_eligible, target_concurrency
+
+_SILENT_AFTER = 10.0
+"""Seconds without a heartbeat after which an agent counts as absent, while no scheduler monitors it."""
+
+
+def needs_scheduler(processor: Processor) -> bool:
+    """Return whether deployments must be added or removed for a processor that is to run."""
+    return target_concurrency(processor) not in (0, processor.deployed_cpus)
+
+
+def must_move(
+    processor: Processor, deployments: Sequence[Deployment], agents: Sequence[Agent]
+) -> bool:
+    """Return whether the scheduler has yet to retire a deployment whose agent no longer fits."""
+    unfit = {agent.name for agent in agents if not is_eligible(agent, processor.spec)}
+    return any(
+        item.agent in unfit and not item.pinned and item.requested_status is not Desired.REMOVED
+        for item in deployments
+    )
+
+
+def lacks_room(processor: Processor) -> bool:
+    """Return whether the scheduler found no place for some of the concurrency of a processor."""
+    has_shortage = bool(processor.error) and processor.status is not ProcessorStatus.ERROR
+    return has_shortage and processor.deployed_cpus < target_concurrency(processor)
+
+
+def is_freeing_room(deployments: Sequence[Deployment], agents: Sequence[Agent]) -> bool:
+    """Return whether a deployment is ending on a running agent, which then has room for another."""
+    running = {agent.name for agent in agents if agent.status is AgentStatus.RUNNING}
+    return any(
+        deployment.requested_status is Desired.REMOVED and deployment.agent in running
+        for deployment in deployments
+    )
+
+
+def absent_agent(
+    deployments: Sequence[Deployment],
+    agents: Sequence[Agent],
+    now: datetime,
+    *,
+    has_scheduler: bool,
+) -> str:
+    """Return which agent of these deployments does not respond, unless its work will move to another."""
+    known = {agent.name: agent for agent in agents}
+    has_other = has_scheduler and any(agent.status is AgentStatus.RUNNING for agent in agents)
+    for deployment in deployments:
+        is_moved = has_other and not deployment.pinned
+        is_deleted = has_scheduler and deployment.requested_status is Desired.REMOVED
+        if is_moved or is_deleted:
+            continue
+        agent = known.get(deployment.agent)
+        if agent is None:
+            return f"there is no agent {deployment.agent}"
+        if agent.status in GONE:
+            return f"agent {agent.name} is {agent.status}"
+        is_silent = not has_scheduler and (now - agent.heartbeat_at).total_seconds() > _SILENT_AFTER
+        if is_silent or agent.status is AgentStatus.SUSPECT:
+            return f"agent {agent.name} does not respond"
+    return ""

@@ -1,0 +1,150 @@
+"""A wait ends with the reason when its goal cannot be reached, and only then."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from flowctl.errors import Refused, TimedOut
+from flowctl.model.flow import DeploymentSpec
+from flowctl.model.placement import Create, Retire
+from flowctl.model.reports import WorkerBeat
+from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
+from flowctl.planning.placement import plan
+from flowctl.services import health, processors, waiting
+from flowctl.services.control import Control
+from schedulerd.fleet_health import write_health
+from tests import stores
+
+PLACE = {"network": "shop", "processor": "parse", "agent": "h1", "deployment": "parse.deploy1"}
+
+
+@pytest.fixture(autouse=True)
+def _no_grace(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(waiting, "GRACE", 0.0)
+    monkeypatch.setattr(health, "_RECONNECT", 1e-9)
+
+
+def apply(control: Control, *pinned: DeploymentSpec, **fields: Any) -> None:
+    parse = replace(stores.processor("parse", "rows"), **fields)
+    stores.apply(control.store, stores.shop(processors=(parse,), plugs=(), deployments=pinned))
+
+
+def schedule(control: Control) -> None:
+    """Do what the leading scheduler does."""
+    control.store.scheduling.acquire("s1", 600.0)
+    wanted = plan(control.store.fleet.snapshot())
+    control.store.fleet.place(wanted.steps, term=None)
+    write_health(control, control.store.fleet.snapshot(), wanted.unplaced)
+
+
+def serve(control: Control, status: WorkerStatus = WorkerStatus.RUNNING, reason: str = "") -> None:
+    stores.beat(control.store, "h1")
+    control.store.fleet.place([Create(**PLACE, cpus=1)], term=None)
+    control.store.fleet.report("parse.deploy1", "shop", DeploymentStatus.RUNNING)
+    control.store.fleet.beat_worker(
+        WorkerBeat(
+            **PLACE, name="w", pid=2, executors=1, busy=0, restarts=0, cpu_percent=0.0, memory=0,
+            commit="", reason=reason, status=status, generation=1, requested_restarts=0,
+        )
+    )  # fmt: skip
+
+
+def outcome(control: Control, since: health.Before = health.NOTHING_BEFORE) -> str:
+    try:
+        return health.await_network(control, "shop", since=since, timeout=0.001)
+    except Refused as error:
+        return f"refused: {error.message}"
+    except TimedOut:
+        return "waits"
+
+
+def test_without_daemons(control: Control) -> None:
+    apply(control)
+    assert "; no active scheduler" in outcome(control)
+    schedule(control)
+    assert "; no running agent" in outcome(control)
+    stores.beat(control.store, "h1")
+    schedule(control)
+    assert outcome(control) == "waits"
+
+
+def test_without_room_unless_some_is_about_to_be_free(control: Control) -> None:
+    apply(control, cpus=1000)
+    serve(control)
+    schedule(control)
+    assert outcome(control).startswith("refused: parse is running, concurrency 1 of 1000: needs")
+    control.store.fleet.place([Retire(**PLACE)], term=None)
+    schedule(control)
+    assert outcome(control) == "waits"
+
+
+def test_a_processor_that_no_longer_fits_its_agent_is_not_ready(control: Control) -> None:
+    apply(control, labels={"gpu": "yes"})
+    apply(control)
+    serve(control)
+    assert outcome(control) == "parse: running"
+    apply(control, labels={"gpu": "yes"})
+    assert outcome(control).startswith("refused: parse is being moved; no active scheduler")
+    schedule(control)
+    control.store.fleet.finish("parse.deploy1", "shop")
+    schedule(control)
+    assert outcome(control).endswith("no agent has label gpu=yes")
+
+
+def test_pinned_to_an_absent_agent(control: Control) -> None:
+    apply(control, DeploymentSpec(name="d", processor="parse", agent="h2"))
+    stores.beat(control.store, "h1")
+    schedule(control)
+    assert outcome(control).endswith("; there is no agent h2")
+    stores.beat(control.store, "h2")
+    assert outcome(control) == "waits"
+    control.store.fleet.mark_agents(["h2"], AgentStatus.LOST, term=1)
+    assert outcome(control).endswith("; agent h2 is lost")
+
+
+def test_a_worker_without_its_broker(control: Control) -> None:
+    apply(control)
+    serve(control, WorkerStatus.UNREACHABLE, "connection refused")
+    with pytest.raises(Refused, match="its worker cannot work: connection refused"):
+        health.await_network(control, "shop", timeout=60)
+
+
+@pytest.mark.parametrize(
+    ("version", "second"), [(1, "first"), (-1, "second")], ids=["same", "old agent"]
+)
+def test_an_error_counts_for_the_version_that_it_concerns(
+    control: Control, version: int, second: str
+) -> None:
+    apply(control)
+    serve(control)
+    report = control.store.fleet.report
+    report("parse.deploy1", "shop", DeploymentStatus.ERROR, "first", version)
+    since = health.before(control) if version < 0 else health.NOTHING_BEFORE
+    processors.restart(control, "parse")
+    assert outcome(control, since) == "waits"
+    report("parse.deploy1", "shop", DeploymentStatus.ERROR, second, 2 if version > 0 else -1)
+    assert outcome(control, since).endswith(f"is in error: parse.deploy1 on h1: {second}")
+    processors.request(control, "parse", Desired.PAUSED)
+    assert "is in error" in outcome(control)
+
+
+def test_a_queue_needs_its_consumer(control: Control) -> None:
+    apply(control)
+    serve(control)
+    schedule(control)
+    state = waiting.ConditionState(False, "1 message")
+    assert health.with_consumer(control, "shop.parse.rows", state) == state
+    assert health.with_consumer(control, "shop.parse.rows.dead", state).is_blocked
+    processors.request(control, "parse", Desired.PAUSED)
+    control.store.fleet.report("parse.deploy1", "shop", DeploymentStatus.PAUSED)
+    found = health.with_consumer(control, "shop.parse.rows", state)
+    assert (found.is_blocked, found.sentence) == (True, "1 message; parse is paused")
+
+
+def test_an_obstacle_that_passes_ends_no_wait(control: Control) -> None:
+    blocked = waiting.ConditionState(False, "no agent", grace=600.0)
+    states = iter([blocked, blocked, waiting.ConditionState(True, "ready")])
+    assert waiting.until(lambda: next(states), control.clock) == "ready"
