@@ -7,6 +7,7 @@ first.
 
 from __future__ import annotations
 
+from itertools import accumulate
 from typing import Any, TypeVar
 
 import msgspec
@@ -14,6 +15,11 @@ import msgspec
 from flowctl.forking import Lock
 
 T = TypeVar("T")
+MAX_DEPTH = 250
+"""Levels of lists and objects in a value; code that reads or prints values is recursive."""
+TOO_DEEP = f"it is nested more than {MAX_DEPTH} levels deep"
+_NO_MARKS = bytes(set(range(256)) - set(b'[]{}"'))
+_STEPS = bytes.maketrans(b"[{]}", b"\x01\x01\xff\xff")
 
 _looking_up = Lock(is_inner=True)
 _known: dict[Any, msgspec.json.Decoder[Any]] = {}
@@ -43,6 +49,30 @@ def decode(content: bytes | str, kind: type[T]) -> T:
     """
     found: T = _decoder(kind).decode(content)
     return found
+
+
+def depth(content: bytes, *, above: int = MAX_DEPTH) -> int:
+    """Return how deeply a JSON text is nested; up to `above`, the result may be too high.
+
+    >>> depth(b'[{"a": ["]]", "[["]}, []]', above=0)
+    3
+    """
+    if (bound := content.count(b"[") + content.count(b"{")) <= above:
+        return bound
+    marks = content.replace(b"\\\\", b"").replace(b'\\"', b"").translate(None, _NO_MARKS)
+    brackets = b"".join(marks.split(b'"')[::2]).translate(_STEPS)
+    return max(accumulate(memoryview(brackets).cast("b")), default=0)
+
+
+def json_value(content: bytes) -> Any:
+    """Return the value of a JSON text from users or their functions.
+
+    Raises:
+        msgspec.DecodeError: the text is not JSON, or is nested more than `MAX_DEPTH` levels deep.
+    """
+    if depth(content) > MAX_DEPTH:
+        raise msgspec.DecodeError(TOO_DEEP)
+    return decode(content, Any)
 
 
 def convert(value: Any, kind: type[T]) -> T:

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import re
 from datetime import datetime
 
 import msgspec
 
+from flowctl import decoding
 from flowctl.model.call_events import MOST_DATA
 from flowctl.model.calls import Event
 from flowctl.model.ids import CallId
@@ -16,7 +16,6 @@ MAX_EVENTS = 1000
 """Values of one call that are held at once; what comes on top is counted only."""
 MAX_DEPTH = 200
 """Maximum nesting of lists and objects; a thousand levels would crash or stall readers of events."""
-_STRING = re.compile(rb'"(?:[^"\\]|\\.)*"')
 
 
 class EmittedEvents(msgspec.Struct):
@@ -50,7 +49,7 @@ def emission(
     data = body
     if len(body) > MOST_DATA:
         data = msgspec.json.encode({"too_large": len(body)})
-    elif (depth := _depth(body)) > MAX_DEPTH:
+    elif (depth := decoding.depth(body, above=MAX_DEPTH)) > MAX_DEPTH:
         data = msgspec.json.encode({"too_deep": depth})
     head = msgspec.json.encode({"socket": place[1], "attempt": message.attempt})
     note = head[:-1] + b',"data":' + data + b"}"
@@ -58,14 +57,3 @@ def emission(
         id=0, at=at, kind="call", object=CallId(message.id), action=channel,
         note=note.decode("utf-8", "replace"), network=place[0], run_id=message.run_id,
     )  # fmt: skip
-
-
-def _depth(body: bytes) -> int:
-    """Return how deep a JSON value is nested, or an upper bound of that."""
-    if (bound := body.count(b"[") + body.count(b"{")) <= MAX_DEPTH:
-        return bound
-    depth = most = 0
-    for byte in _STRING.sub(b"", body):
-        depth += (byte in b"[{") - (byte in b"]}")
-        most = max(most, depth)
-    return most

@@ -5,25 +5,24 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Sequence
+from functools import partial
 
-import msgspec
 from starlette.requests import Request
 from starlette.responses import Response
 
-from flowctl import decoding
+from flowctl.api import inputs
 from flowctl.api.access import Limits, body_of, call_id_of, check, token_of
 from flowctl.api.documents import json_response
-from flowctl.api.openapi import requires_body, takes_text
-from flowctl.api.problems import UnsupportedType
+from flowctl.api.problems import RejectedInput, response_of, result_address
 from flowctl.client.session import ClientSession
 from flowctl.clock import within
-from flowctl.errors import InvalidInput, NotFound, TimedOut
+from flowctl.errors import InvalidInput, NotFound, TimedOut, Unavailable
 from flowctl.model.access import Right, Token
 from flowctl.model.call_queries import CancelledCall
 from flowctl.model.calls import Answer
 from flowctl.model.flow import Socket
 from flowctl.model.ids import CallId
-from flowctl.services import calls, cancellations, queued
+from flowctl.services import calls, cancellations, health, queued
 from flowctl.services.calls import Payload
 from flowctl.services.replies import PendingCall
 from flowctl.services.results import RecordedCall
@@ -47,7 +46,7 @@ class Calls:
 
     async def call(self, request: Request) -> Response:
         """Call a socket, and return its result, or the address of the result."""
-        network, name = request.path_params["network"], request.path_params["socket"]
+        network = request.path_params["network"]
         preference = request.headers.get("prefer", "")
         given = request.headers.get(_KEY, "")
         if len(given) > MAX_KEY:
@@ -69,34 +68,63 @@ class Calls:
             token = permitted()
             # With the token, as programs do not know the keys of others.
             key = f"{token.name} {given}" if given else ""
-            kind, named = request.headers.get("content-type", ""), request.query_params.get("named")
-            payloads = payloads_of(body, kind, is_named=named in ("", "1", "true"))
-            socket = self._session.socket(f"{network}/{name}", is_awaited=not is_async)
-            _refuse_impossible(socket, kind, has_input=bool(body) or payloads[0].body != b"null")
+            socket, payloads = self._checked_input(request, body, is_awaited=not is_async)
             if is_async:
                 return PendingCall(calls.send(self._session.control, socket, payloads, key=key))
             requester = self._session.requester
             return requester.send(socket, payloads, key=key, will_wait=requester.is_idle)
 
-        seconds = self._patience(preference)
+        seconds = self._wait_limit(preference)
         with within(seconds):
             pending = await asyncio.to_thread(begin)
             if is_async:
                 return _accepted(pending.ids[-1])
             return await self._answer(pending, seconds)
 
-    def _patience(self, preference: str) -> float:
+    def _checked_input(
+        self, request: Request, body: bytes, *, is_awaited: bool
+    ) -> tuple[Socket, Sequence[Payload]]:
+        """Return the socket of a request and the input of its call; raise what makes the input invalid."""
+        kind, named = request.headers.get("content-type", ""), request.query_params.get("named")
+        encoding = request.headers.get("content-encoding", "")
+        body = inputs.decompressed(body, encoding, self._limits.body)
+        payloads = inputs.payloads_of(body, kind, is_named=named in ("", "1", "true"))
+        address = f"{request.path_params['network']}/{request.path_params['socket']}"
+        find = partial(self._session.socket, address, is_awaited=is_awaited)
+        has_input = bool(body) or payloads[0].body != b"null"
+        try:
+            self._check(socket := find(), payloads, kind, has_input=has_input)
+        except (InvalidInput, RejectedInput):
+            self._session.forget()  # workers report a changed function without a new revision
+            self._check(socket := find(), payloads, kind, has_input=has_input)
+        return socket, payloads
+
+    def _check(
+        self, socket: Socket, payloads: Sequence[Payload], content_type: str, *, has_input: bool
+    ) -> None:
+        inputs.refuse_impossible(socket, content_type, has_input=has_input)
+        inputs.refuse_violations(socket, payloads)
+        try:
+            inputs.refuse_unknown_arguments(socket, payloads)
+        except RejectedInput:
+            # Without workers, the known function may be that of earlier code.
+            if not health.unserved(self._session.control, socket.network, socket.processor):
+                raise
+
+    def _wait_limit(self, preference: str) -> float:
         found = _WAIT.search(preference)
         return min(float(found[1]), self._limits.wait) if found else self._limits.wait
 
     async def _answer(self, pending: PendingCall, seconds: float) -> Response:
+        """Return the result; an error of the wait has the address at which it can be read later."""
+        call_id = pending.ids[-1]
         try:
             answer = await pending.awaited(self._session.control, seconds)
         except TimedOut as error:
-            raise TimedOut(
-                f"no result {error.message}",
-                remedy=f"the call continues: GET /v1/calls/{pending.ids[-1]}/result",
-            ) from error
+            remedy = f"the call continues: GET {result_address(call_id)}"
+            return response_of(TimedOut(f"no result {error.message}", remedy=remedy), call_id)
+        except Unavailable as error:
+            return response_of(error, call_id)
         return _result(answer)
 
     async def result(self, request: Request) -> Response:
@@ -135,70 +163,9 @@ class Calls:
         return _accepted(call_id) if gone.unconfirmed else Response(status_code=204)
 
 
-def _refuse_impossible(socket: Socket, content_type: str, *, has_input: bool) -> None:
-    """Refuse a request whose body cannot be the input of the function, or lacks it."""
-    if content_type.lower().startswith((calls.TEXT, calls.BYTES)) and not takes_text(socket):
-        raise UnsupportedType(
-            f'{socket.name} cannot read "{content_type}"', remedy="send application/json"
-        )
-    if not has_input and requires_body(socket):
-        raise InvalidInput(f"{socket.name} needs an input", remedy="send it as the body")
-
-
-def _json_payload(body: bytes) -> Payload:
-    """Return the payload of a JSON body; errors name no options of the command line."""
-    try:
-        return calls.json_payload(body)
-    except InvalidInput as error:
-        if "--" not in error.remedy:
-            raise
-        remedy = "send one JSON value, or text with Content-Type: text/plain"
-        raise InvalidInput(error.message, remedy=remedy) from error
-
-
-def payloads_of(body: bytes, content_type: str, *, is_named: bool = False) -> Sequence[Payload]:
-    """Return the input of a call; with `is_named`, each member of a JSON object is an argument.
-
-    >>> [item.body for item in payloads_of(b"", "")]
-    [b'null']
-    >>> [(item.argument, item.body) for item in payloads_of(b'{"a": 1, "b": [2]}', "", is_named=True)]
-    [('a', b'1'), ('b', b'[2]')]
-
-    Raises:
-        InvalidInput: the body is not what its type says.
-    """
-    kind = content_type.partition(";")[0].strip().lower()
-    if kind == calls.BYTES:
-        return [calls.bytes_payload(body)]
-    if kind == "text/plain":
-        try:
-            return [calls.text_payload(body.decode())]
-        except UnicodeDecodeError as error:
-            raise InvalidInput("the text is not UTF-8") from error
-    if kind not in (
-        "",
-        "application/json",
-        "application/x-www-form-urlencoded",
-    ) and not kind.endswith("+json"):
-        raise UnsupportedType(
-            f'cannot read "{kind}"',
-            remedy="send application/json, text/plain or application/octet-stream",
-        )
-    payload = _json_payload(body or b"null")
-    if not is_named:
-        return [payload]
-    try:
-        members = decoding.decode(payload.body, dict[str, msgspec.Raw])
-    except msgspec.ValidationError as error:
-        raise InvalidInput("with ?named the body must be a JSON object of arguments") from error
-    if not members:
-        raise InvalidInput("with ?named the body must name at least one argument")
-    return [Payload(body=bytes(value), argument=name) for name, value in members.items()]
-
-
 def _accepted(call_id: CallId) -> Response:
-    place = f"/v1/calls/{call_id}/result"
-    headers = {"Location": place, "Retry-After": "1"}
+    place = result_address(call_id)
+    headers = {"Location": place, "Flowctl-Call": call_id, "Retry-After": "1"}
     return json_response({"call": call_id, "result": place}, status=202, headers=headers)
 
 

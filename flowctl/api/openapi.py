@@ -5,7 +5,7 @@ from __future__ import annotations
 import ast
 import json
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from hashlib import sha256
 
 from flowctl import __version__
@@ -19,6 +19,7 @@ from flowctl.api.fixed_operations import (
 )
 from flowctl.api.references import as_components
 from flowctl.model.flow import Argument, Socket
+from flowctl.model.joining import needs, takes
 
 _TYPES: Mapping[str, Schema] = {
     "int": {"type": "integer"},
@@ -73,7 +74,11 @@ _PROBLEM_SCHEMA: Schema = {
         "remedy": {"type": "string"},
         "code": {"type": "integer", "description": "The exit code of flowctl for this error"},
         "kind": {"type": "string", "description": "The type of the exception of a failed call"},
-        "call": {"type": "string", "description": "ID of the failed call"},
+        "call": {"type": "string", "description": "ID of the call, if one was accepted"},
+        "result": {
+            "type": "string",
+            "description": "Address of the result of a call that continues",
+        },
     },
 }
 _ACCEPTED_SCHEMA: Schema = {
@@ -126,6 +131,14 @@ def _snake(name: str) -> str:
 def _call_of(socket: Socket, name: str, components: dict[str, Schema]) -> Schema:
     """Return the operation that calls a socket; schemas that it refers to are added to the components."""
     schema, returned = _schemas(socket)
+    arguments = socket.task.arguments if socket.task else ()
+    is_named = len(needs(arguments)) > 1 and not socket.spec.wait_all
+    bodies = (
+        {"application/json": _named_input(socket, name, components)}
+        if is_named
+        else {"application/json": as_components(schema, name, components), **_other_bodies(schema)}
+    )
+    content = {media_type: {"schema": body} for media_type, body in bodies.items()}
     return {
         "operationId": name,
         "summary": f"Call {socket.name}",
@@ -136,23 +149,63 @@ def _call_of(socket: Socket, name: str, components: dict[str, Schema]) -> Schema
                 "Idempotency-Key",
                 "Requests with the same key run the function once, while its call is on record",
             ),
+            _named_parameter(arguments, is_required=is_named),
         ],
-        "requestBody": {
-            "required": _is_required(schema),
-            "content": {"application/json": {"schema": as_components(schema, name, components)}},
-        },
+        "requestBody": {"required": is_named or _is_required(schema), "content": content},
         "responses": {
             "200": {
                 "description": "The result of the function",
                 "content": {"application/json": {"schema": returned}},
             },
             "202": accepted("The call was accepted"),
-            "422": problem("The input does not match its schema"),
+            "422": problem(
+                "The input does not match the schema or the arguments; no call was made"
+            ),
             "500": problem("The function failed"),
-            "504": problem("There is no result yet; `remedy` has its address"),
+            "504": problem(
+                "There is no result yet; `result` and the header Location have its address"
+            ),
             "default": PROBLEM,
         },
     }
+
+
+def _other_bodies(schema: Schema) -> dict[str, Schema]:
+    """Return the schemas of bodies that are not JSON, by media type, for an input with this schema."""
+    if not schema:
+        binary = {"type": "string", "format": "binary"}
+        return {"text/plain": {"type": "string"}, "application/octet-stream": binary}
+    is_text = "string" in schema.get("type", "") and '"$ref"' not in json.dumps(schema)
+    return {"text/plain": {**schema, "type": "string"}} if is_text else {}
+
+
+def _named_parameter(arguments: Sequence[Argument], *, is_required: bool) -> Schema:
+    names = f" ({', '.join(takes(arguments))})" if takes(arguments) else ""
+    return {
+        "name": "named",
+        "in": "query",
+        "required": is_required,
+        "description": f"The body is a JSON object of the arguments of the function{names}",
+        "schema": {"type": "boolean", **({"default": True} if is_required else {})},
+    }
+
+
+def _named_input(socket: Socket, name: str, components: dict[str, Schema]) -> Schema:
+    """Return the schema of the object of arguments, for a function that needs several."""
+    assert socket.task is not None
+    arguments, annotations = socket.task.arguments, _annotations(socket.task.source)[0]
+    declared = {
+        key: as_components(_declared(text), f"{name}.{key}" if key else name, components)
+        for key, text in socket.spec.schemas.items()
+    }
+    names = [argument.name for argument in arguments if not argument.kind.startswith("VAR_")]
+    schema = {
+        "type": "object",
+        "properties": {key: declared.get(key, annotations.get(key, {})) for key in names},
+        "required": [argument.name for argument in arguments if not argument.has_default],
+        "additionalProperties": not takes(arguments),
+    }
+    return {"allOf": [schema, declared[""]]} if "" in declared else schema
 
 
 def requires_body(socket: Socket) -> bool:
@@ -184,9 +237,11 @@ def _input(socket: Socket, arguments: list[Argument], annotations: Mapping[str, 
     """Return the schema of the body: that of the recipe, else from the annotation of the first argument."""
     first = arguments[0].name if arguments else ""
     declared = socket.spec.schemas.get("") or socket.spec.schemas.get(first)
-    if not declared:
-        return dict(annotations.get(first, {}))
-    schema = json.loads(declared)
+    return _declared(declared) if declared else dict(annotations.get(first, {}))
+
+
+def _declared(text: str) -> Schema:
+    schema = json.loads(text)
     if isinstance(schema, bool):  # any value, or none
         return {} if schema else {"not": {}}
     return dict(schema)

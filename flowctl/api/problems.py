@@ -8,7 +8,15 @@ from msgspec import json
 from starlette.responses import Response
 
 from flowctl.cli import exit_codes
-from flowctl.errors import CallFailed, FlowError, InvalidInput, PublishFailed, RecipeError, TooLarge
+from flowctl.errors import (
+    CallFailed,
+    FlowError,
+    InvalidInput,
+    Malformed,
+    PublishFailed,
+    RecipeError,
+    TooLarge,
+)
 from flowctl.views.table import Document
 
 _STATUSES = {
@@ -27,6 +35,19 @@ _STATUSES = {
 
 class UnsupportedType(InvalidInput):
     """The server, or the function, cannot read a body of this type."""
+
+
+class RejectedInput(Malformed):
+    """The input does not fit the socket; `kind` is that of the failure with which a worker refuses it."""
+
+    def __init__(self, message: str, kind: str, remedy: str) -> None:
+        super().__init__(message, remedy=remedy)
+        self.kind = kind
+
+
+def result_address(call_id: str) -> str:
+    """Return the path at which the result of a call can be read."""
+    return f"/v1/calls/{call_id}/result"
 
 
 def problem(
@@ -50,25 +71,34 @@ def problem(
     )
 
 
-def response_of(error: FlowError) -> Response:
-    """Return the response for an error of flowctl."""
+def response_of(error: FlowError, pending_call: str = "") -> Response:
+    """Return the response for an error of flowctl; `pending_call` was accepted before it, and continues."""
     more: Document = {"code": exit_codes.code_of(error)}
-    status, headers = _STATUSES[exit_codes.code_of(error)], {}
-    match error:
-        case TooLarge():
-            status = HTTPStatus.REQUEST_ENTITY_TOO_LARGE
-        case UnsupportedType():
-            status = HTTPStatus.UNSUPPORTED_MEDIA_TYPE
-        case PublishFailed():
-            status = HTTPStatus.SERVICE_UNAVAILABLE
-        case CallFailed():
-            more |= {"kind": error.kind, "call": error.call_id}
-            if error.kind == "schema":  # the worker refused the input
-                status = HTTPStatus.UNPROCESSABLE_ENTITY
-        case RecipeError():
-            more["problems"] = [str(found) for found in error.problems]
-        case _:
-            pass
+    status, headers = _status(error), {}
+    if isinstance(error, CallFailed | RejectedInput):
+        more["kind"] = error.kind
+    if isinstance(error, RecipeError):
+        more["problems"] = [str(found) for found in error.problems]
+    if call_id := error.call_id if isinstance(error, CallFailed) else pending_call:
+        more["call"] = headers["Flowctl-Call"] = call_id
+    if pending_call:
+        more["result"] = headers["Location"] = result_address(pending_call)
     if status is HTTPStatus.SERVICE_UNAVAILABLE:
         headers["Retry-After"] = "1"
     return problem(status, error.message, remedy=error.remedy, headers=headers, **more)
+
+
+def _status(error: FlowError) -> HTTPStatus:
+    match error:
+        case TooLarge():
+            return HTTPStatus.REQUEST_ENTITY_TOO_LARGE
+        case PublishFailed() if "too large" in error.reasons.values():
+            return HTTPStatus.REQUEST_ENTITY_TOO_LARGE
+        case PublishFailed():
+            return HTTPStatus.SERVICE_UNAVAILABLE
+        case UnsupportedType():
+            return HTTPStatus.UNSUPPORTED_MEDIA_TYPE
+        case CallFailed(kind="schema" | "malformed"):  # the worker refused the input
+            return HTTPStatus.UNPROCESSABLE_ENTITY
+        case _:
+            return _STATUSES[exit_codes.code_of(error)]

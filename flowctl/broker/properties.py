@@ -170,7 +170,7 @@ def check_body(body: bytes) -> None:
     """
     if len(body) > MAX_BODY:
         raise TooLarge(
-            f"a message of {len(body):,} bytes is over the limit of {MAX_BODY:,}",
+            f"a message of {len(body):,} bytes is over the limit of {MAX_BODY:,} ({MAX_BODY >> 20} MiB)",
             remedy="store the data elsewhere and send its location",
         )
 

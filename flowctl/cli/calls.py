@@ -12,9 +12,11 @@ from flowctl.cli import exit_codes, piping, timing
 from flowctl.cli.completion import complete_call
 from flowctl.cli.flags import OutputFormat
 from flowctl.cli.lazy import command_app
+from flowctl.cli.line_input import open_input
 from flowctl.cli.output import (
     emit,
     emit_json,
+    item_writer,
     say,
     show_document,
     show_items,
@@ -23,15 +25,16 @@ from flowctl.cli.output import (
 )
 from flowctl.cli.parameters import SocketName, Timeout, seconds
 from flowctl.cli.payloads import Form, form_of, read_payloads
+from flowctl.cli.sending import Sender, send_lines
 from flowctl.cli.session import Session, session_of
 from flowctl.cli.streams import tell
-from flowctl.errors import CallFailed, InvalidInput, PublishFailed, TimedOut
+from flowctl.errors import CallFailed, InvalidInput, TimedOut
 from flowctl.formatting import harmless
 from flowctl.model.calls import Answer
 from flowctl.model.canvas import Node
 from flowctl.model.flow import Socket
 from flowctl.model.ids import CallId
-from flowctl.services import balancing, calls, canvases, queued, replays, sockets
+from flowctl.services import balancing, calls, canvases, queued, replays
 from flowctl.services.calls import Payload
 from flowctl.services.control import Control
 from flowctl.services.replies import PendingCall, Requester
@@ -103,12 +106,12 @@ def call(
             raise InvalidInput("--each cannot be combined with --arg")
         _call_each(session, socket, data, form=form_of(text, raw), limit=limit, key=key)
         return
-    payloads = read_payloads(data, form=form_of(text, raw), arguments=arg or [], each=False)
+    payloads = read_payloads(data, form=form_of(text, raw), arguments=arg or [])
     if canvas := canvases.written(socket):
         _call_canvas(session, canvas, payloads, limit, key=key, is_async=is_async)
         return
     with session.control(timeout=limit) as control:
-        target = _target(control, socket, key)
+        target = piping.target_of(control, socket, key)
         (chosen,) = balancing.balanced(control, target.sockets, 1)
         ids = target.ids(range(len(payloads)))
         if is_async:
@@ -144,18 +147,6 @@ def _call_canvas(
         _print_answer(session, _await(session, control, pending, limit))
 
 
-def _send_canvas(
-    session: Session, canvas: Node, payloads: list[Payload], *, key: str, is_plain: bool
-) -> None:
-    _refuse_arguments(payloads)
-    if not is_plain:
-        raise InvalidInput("a canvas cannot be combined with --delay or --broadcast")
-    with session.control() as control:
-        network = session.settings.network
-        ids = canvases.send(control, canvas, payloads, network=network, key=key)
-    _show_roots(session, ids)
-
-
 def _refuse_arguments(payloads: list[Payload]) -> None:
     if any(payload.argument for payload in payloads):
         raise InvalidInput(
@@ -172,22 +163,12 @@ def _show_roots(session: Session, ids: Sequence[CallId]) -> None:
 def _call_each(
     session: Session, name: str, data: str | None, *, form: Form, limit: float, key: str
 ) -> None:
-    payloads = piping.payloads_of(data, form)
     with session.control() as control:
-        target = _target(control, name, key)
+        target = piping.target_of(control, name, key)
         with piping.Results(session.flags) as results:
-            failed = piping.call_each(results, control, target, payloads, limit)
+            failed = piping.call_each(results, control, target, data, form=form, limit=limit)
     if failed:
         raise typer.Exit(exit_codes.FAILED)
-
-
-def _target(control: Control, word: str, key: str = "") -> balancing.Target:
-    """Return the socket with a name, or all sockets that run `function/MODULE.TASK`."""
-    kind, slash, function = word.partition("/")
-    if slash and kind in ("function", "functions"):
-        return balancing.target_of(control, function, key)
-    socket = sockets.find(control, _bare(word))
-    return balancing.Target(sockets=[socket], scope=socket.queue, key=key)
 
 
 def _await(session: Session, control: Control, pending: PendingCall, limit: float) -> Answer:
@@ -203,9 +184,7 @@ def _await(session: Session, control: Control, pending: PendingCall, limit: floa
     try:
         return pending.wait(control, limit or None, on_change=tell)
     except TimedOut as error:
-        raise TimedOut(
-            error.message, remedy=f"read the result later with `flowctl result {pending.ids[-1]}`"
-        ) from error
+        raise piping.late(error, pending) from error
 
 
 def _print_answer(session: Session, answer: Answer) -> None:
@@ -258,47 +237,29 @@ def send(
 ) -> None:
     """Send data to a socket, function/MODULE.TASK or a canvas, and print the call IDs.
 
-    The messages are stored durably before the command returns.
+    The messages are stored durably before their IDs are printed. With --each, a file is checked before
+    anything is sent; lines of a pipe are sent as they arrive.
     """
-    session = session_of(ctx)
-    payloads = read_payloads(data, form=form_of(text, raw), arguments=arg or [], each=each)
-    if canvas := canvases.written(socket):
-        _send_canvas(session, canvas, payloads, key=key, is_plain=not (delay or broadcast))
-        return
-    with session.control() as control:
-        target = _target(control, socket, key)
-        targets, ids = target.sockets, target.ids(range(len(payloads)))
-        if (broadcast or len(targets) > 1) and arg:
-            raise InvalidInput("--arg needs one socket", remedy="name the socket")
-        if broadcast:
-            if key:
-                raise InvalidInput("a broadcast takes no --key", remedy="send to each socket")
-            _show_ids(
-                session, balancing.broadcast(control, targets, payloads, delay=seconds(delay))
-            )
-            return
-        if len(targets) > 1:
-            sent = balancing.send(
-                control, targets, payloads, key=key, ids=ids, delay=seconds(delay)
-            )
-            _show_ids(session, sent)
-            return
-        try:
-            calls.send(control, targets[0], payloads, key=key, ids=ids, delay=seconds(delay))
-        except PublishFailed as error:
-            _show_ids(session, [(call_id, targets[0]) for call_id in error.accepted])
-            raise
-    _show_ids(session, [(call_id, targets[0]) for call_id in ids])
+    session, form, canvas = session_of(ctx), form_of(text, raw), canvases.written(socket)
+    is_streamed = each and not arg
+    payloads = [] if is_streamed else read_payloads(data, form=form, arguments=arg or [])
+    if canvas:
+        _refuse_arguments(payloads)
+    if canvas and (delay or broadcast):
+        raise InvalidInput("a canvas cannot be combined with --delay or --broadcast")
+    if broadcast and key:
+        raise InvalidInput("a broadcast takes no --key", remedy="send to each socket")
+    with session.control() as control, item_writer("sent", session.flags) as show:
+        sender = Sender(control, socket, canvas, show, key, seconds(delay), broadcast)
+        if is_streamed:
+            send_lines(sender, data, form)
+        else:
+            sender.send(payloads)
 
 
 def _show_ids(session: Session, sent: Sequence[tuple[str, Socket]]) -> None:
     items = [{"id": call_id, "socket": target.name} for call_id, target in sent]
     show_items("sent", items, session.flags)
-
-
-def _bare(word: str) -> str:
-    head, slash, rest = word.partition("/")
-    return rest if slash and head in ("socket", "sockets", "so") else word
 
 
 @result_app.command(name="result", epilog="flowctl result 3f9a1c --wait")
@@ -326,7 +287,7 @@ def result(
         if name != "-":
             _print_answer(session, answer_of(name.removeprefix("call/")))
             return
-        ids = piping.ids_of(piping.lines_of(None))
+        ids = piping.ids_of(piping.lines_of(open_input(None)))
         with piping.Results(session.flags) as results:
             failed = sum(results.print(answer_of(call_id)) for call_id in ids)
         if failed:

@@ -8,7 +8,6 @@ from collections.abc import Callable
 from msgspec import structs
 
 from flowctl import texts
-from flowctl.cli import piping
 from flowctl.cli.session import read_stdin
 from flowctl.errors import InvalidInput, NotText
 from flowctl.services import calls
@@ -18,10 +17,8 @@ Form = Callable[[bytes], Payload]
 """Converts the given data to a payload."""
 
 
-def read_payloads(
-    data: str | None, *, form: Form, arguments: list[str], each: bool
-) -> list[Payload]:
-    """Return the payloads given as DATA, `--arg` or lines of stdin.
+def read_payloads(data: str | None, *, form: Form, arguments: list[str]) -> list[Payload]:
+    """Return the payloads given as DATA or `--arg`.
 
     Raises:
         InvalidInput: the data is invalid, or given twice.
@@ -30,7 +27,7 @@ def read_payloads(
         if data is not None:
             raise InvalidInput("give DATA or --arg, not both")
         return [_argument(item, form) for item in arguments]
-    return list(piping.payloads_of(data, form)) if each else [form(_content(data))]
+    return [form(_content(data))]
 
 
 def _content(data: str | None) -> bytes:

@@ -78,7 +78,8 @@ class ClientSession(ProcessBound):
             return known.socket
         # Read before the socket, so that a change in between is noticed the next time.
         revision = control.store.revision()
-        if known is not None and known.revision == revision:
+        # Workers report the function of a socket without a new revision.
+        if known is not None and known.revision == revision and known.socket.task:
             found = known.socket
         else:
             found = sockets.find(control, self.address(name))

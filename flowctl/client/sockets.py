@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Iterator, Sequence
+import warnings
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import Any
 
@@ -60,6 +61,8 @@ class Socket(PatternPart):
     ) -> Any:
         """Call the function, wait, and return its result.
 
+        Arguments of the function that are named `timeout` or `key` are given with `s`.
+
         Raises:
             CallFailed: the function raised; `traceback` is that of the function.
             TimedOut: it did not end in time. It continues.
@@ -69,7 +72,7 @@ class Socket(PatternPart):
         """
         timeout = timeout_seconds(timeout)
         with within(timeout):
-            return self._send_awaited(value, named, key, may_block=True).result(timeout)
+            return self._send_awaited(value, named, key, timeout, may_block=True).result(timeout)
 
     async def acall(
         self,
@@ -88,13 +91,20 @@ class Socket(PatternPart):
         """
         timeout = timeout_seconds(timeout)
         with within(timeout):
-            handle = await asyncio.to_thread(self._send_awaited, value, named, key)
+            handle = await asyncio.to_thread(self._send_awaited, value, named, key, timeout)
             return await handle.aresult(timeout)
 
     def _send_awaited(
-        self, value: object, named: dict[str, object], key: str, *, may_block: bool = False
+        self,
+        value: object,
+        named: dict[str, object],
+        key: str,
+        timeout: float | None,
+        *,
+        may_block: bool = False,
     ) -> Handle:
         record, requester = self._find(is_awaited=True), self._session.requester
+        _warn_of_options(record, {"key": bool(key), "timeout": timeout is not None}, stacklevel=4)
         will_wait = may_block or requester.is_idle
         pending = requester.send(record, _payloads(value, named), key=key, will_wait=will_wait)
         return Handle(self._session, pending, record)
@@ -106,8 +116,8 @@ class Socket(PatternPart):
 
         Sends with the same `key` run once. `delay` holds the call back: seconds, a `timedelta`, or the
         `datetime` of its start. Keyword arguments that are all that the function needs make one call. Otherwise each
-        waits for the missing ones in the join of the socket. (Arguments named timeout, key or delay
-        cannot be given by keyword.)
+        waits for the missing ones in the join of the socket. Arguments of the function that are named
+        `key` or `delay` are given with `s`.
 
         Raises:
             NotFound: the socket does not exist.
@@ -115,6 +125,7 @@ class Socket(PatternPart):
             PublishFailed: the queue is full.
         """
         record = self._find()
+        _warn_of_options(record, {"key": bool(key), "delay": bool(delay)}, stacklevel=3)
         ids = self._publish(record, _payloads(value, named), key=key, delay=delay)
         return Handle(self._session, pending_of(record, ids), record)
 
@@ -173,6 +184,18 @@ class Socket(PatternPart):
         return calls.send(
             self._session.control, record, payloads, key=key, delay=delay_seconds(delay)
         )
+
+
+def _warn_of_options(record: Record, options: Mapping[str, bool], *, stacklevel: int) -> None:
+    """Warn about options of the client that are given, and have the name of a parameter of the function."""
+    for argument in record.task.arguments if record.task else ():
+        if options.get(argument.name) and not argument.kind.startswith("VAR_"):
+            warnings.warn(
+                f"{record.name} does not receive {argument.name}=: it is an option of the flowctl client."
+                f" To pass it to the function, call {record.name}.s({argument.name}=...)(input),"
+                " or rename the parameter",
+                stacklevel=stacklevel,
+            )
 
 
 def _payloads(value: object, named: dict[str, object]) -> list[Payload]:

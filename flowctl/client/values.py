@@ -9,7 +9,8 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from flowctl.errors import InvalidInput
+from flowctl.errors import InvalidInput, Malformed
+from flowctl.services import json_text
 from flowctl.services.calls import BYTES, JSON, Payload
 
 _REMEDY = "send JSON values or bytes"
@@ -35,8 +36,11 @@ def payload(value: object, argument: str = "") -> Payload:
         return Payload(body=bytes(value), content_type=BYTES, argument=argument)
     try:
         body = _encode(value).encode()
-    except (TypeError, ValueError, RecursionError) as error:
+    except RecursionError as error:
+        raise json_text.too_deep() from error
+    except (TypeError, ValueError) as error:
         raise InvalidInput(f"this value cannot be sent: {error}", remedy=_REMEDY) from error
+    json_text.refuse_deep(body)
     _refuse_keys(value)
     return Payload(body=body, argument=argument)
 
@@ -64,5 +68,10 @@ def value_of(content_type: str, body: bytes) -> Any:
     b'\\x89PNG'
     """
     if content_type == JSON:
-        return json.loads(body)
+        try:
+            return json.loads(body)
+        except RecursionError as error:
+            raise Malformed(
+                "the result is nested too deeply for Python", remedy="read it with flowctl result"
+            ) from error
     return body.decode(errors="replace") if content_type.startswith("text/") else body

@@ -101,14 +101,19 @@ def send(
 
 
 def broadcast(
-    control: Control, targets: Sequence[Socket], payloads: Sequence[Payload], *, delay: float = 0.0
+    control: Control,
+    targets: Sequence[Socket],
+    payloads: Sequence[Payload],
+    *,
+    delay: float = 0.0,
+    run_id: str = "",
 ) -> list[tuple[CallId, Socket]]:
     """Send each payload to every socket, all in one run.
 
     Raises:
         PublishFailed: a queue refused some.
     """
-    run_id = new_id()
+    run_id = run_id or new_id()
     return [
         (call_id, target)
         for target in targets

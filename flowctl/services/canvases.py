@@ -65,16 +65,18 @@ def send(
     *,
     network: str = "",
     key: str = "",
+    first: int = 0,
 ) -> list[CallId]:
     """Send each payload through a canvas; return the calls that represent each canvas as a whole.
 
     They are durable when this returns. With `key`, repeated sends are recognised and run once.
+    `first` is the position of the first payload among all with that key.
 
     Raises:
         InvalidInput: the tree cannot be, or it is too large.
         NotFound: there is no such socket.
     """
-    begun = prepare(control, program, payloads, network=network, key=key)
+    begun = prepare(control, program, payloads, network=network, key=key, first=first)
     start(control, begun)
     return begun.ids()
 
@@ -86,6 +88,7 @@ def prepare(
     *,
     network: str = "",
     key: str = "",
+    first: int = 0,
     expects_reply: bool = False,
 ) -> Begun:
     """Return a canvas for each payload; with `expects_reply`, the outcomes are sent to this process.
@@ -99,7 +102,7 @@ def prepare(
     reply_to = control.broker.reply_address(home) if expects_reply else ""
     made = [
         _begun(program, payload, CallId(_id(home, key, index)), home, now, reply_to)
-        for index, payload in enumerate(payloads)
+        for index, payload in enumerate(payloads, first)
     ]
     return Begun(tuple(made), tuple(known), expects_reply=bool(reply_to))
 

@@ -6,6 +6,7 @@ import json
 from collections.abc import Iterator
 from datetime import timedelta
 
+from flowctl import decoding
 from flowctl.errors import StateDenied
 from flowctl.services import processors, sockets
 from flowctl.services.control import Control
@@ -60,7 +61,7 @@ def _numbers(body: bytes) -> Iterator[tuple[str, float]]:
     >>> list(_numbers(b"2")), list(_numbers(b'{"a": 1.5, "b": "x", "c": true}'))
     ([('value', 2.0)], [('a', 1.5)])
     """
-    value = json.loads(body)
+    value = json.loads(body) if decoding.depth(body) <= decoding.MAX_DEPTH else None
     values = value.items() if isinstance(value, dict) else [("value", value)]
     for key, item in values:
         if isinstance(item, int | float) and not isinstance(item, bool) and abs(item) < 1e300:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 import json
 from collections import Counter
 from collections.abc import Iterator
@@ -12,6 +13,7 @@ from time import monotonic
 import pytest
 import requests
 
+from flowctl import Flow
 from tests.api import Api
 from tests.cluster import PATIENCE, Cluster, until
 from tests.stage import STEPS, Stage, stage
@@ -21,6 +23,8 @@ pytestmark = pytest.mark.process
 CODE = (
     STEPS
     + """
+import json
+
 def scaled(rows: list[float], scale: int = 1) -> float:
     return sum(rows) * scale
 
@@ -29,9 +33,18 @@ def fail(value):
 
 def echo(value):
     return value
+
+def named(a: int, b: str):
+    return b * a
+
+def nest(depth):
+    return json.loads("[" * depth + "]" * depth)
+
+def read(bucket, key="index.html", delay=0):
+    return f"{bucket}/{key}"
 """
 )
-SOCKETS = ("step", "gated", "scaled", "fail", "echo")
+SOCKETS = ("step", "gated", "scaled", "fail", "echo", "named", "nest", "read")
 LATER = {"Prefer": "respond-async"}
 
 
@@ -48,6 +61,8 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 def shop(cluster: Cluster) -> Iterator[Stage]:
     with stage(cluster, "shop") as net:
         price = net.coded(CODE, *SOCKETS, cpus=2)
+        price["sockets"]["counted"] = {"task": "echo", "schema": {"type": "integer"}}
+        price["sockets"]["named"] = {"arguments": {"a": {"schema": {"minimum": 1}}}}
         net.apply({"price": price})
         yield net
 
@@ -281,3 +296,73 @@ def test_requests_follow_the_sockets_within_a_second(api: Api, cluster: Cluster)
 
         apply({"echo": "echo", "step": "step"}, 202)
         apply({"echo": "echo"}, 404)
+
+
+@pytest.mark.parametrize("prefer", [{}, LATER])
+@pytest.mark.parametrize(
+    ("socket", "bad", "good", "kind"),
+    [
+        ("counted", "x", 1, "schema"),
+        ("named?named", {"a": 0, "b": "x"}, {"a": 1, "b": "x"}, "schema"),
+        ("named?named", {"a": 1, "c": "x"}, {"a": 1, "b": "x"}, "malformed"),
+        ("named?named", {"a,b": 1}, {"a": 1, "b": "x"}, "malformed"),
+    ],
+)
+def test_a_refused_input_makes_no_call_and_keeps_its_key(
+    api: Api,
+    shop: Stage,
+    web: str,
+    prefer: dict[str, str],
+    socket: str,
+    bad: object,
+    good: object,
+    kind: str,
+) -> None:
+    key = {"Idempotency-Key": json.dumps([prefer, bad])}
+    refused = api("POST", at(socket), web, json=bad, headers=key | prefer)
+    assert (refused.status_code, refused.json()["kind"]) == (422, kind)
+    assert api("POST", at(socket), web, json=good, headers=key).status_code == 200
+    assert shop.ready(f"price.{socket.partition('?')[0]}.dead") == 0
+
+
+def test_a_compressed_body(api: Api, web: str) -> None:
+    def post(body: bytes, encoding: str = "gzip") -> requests.Response:
+        return api("POST", at("echo"), web, data=body, headers={"Content-Encoding": encoding})
+
+    assert post(gzip.compress(b"[1, 2]")).json() == [1, 2]
+    assert post(gzip.compress(b"[1, 2]")[:-4]).status_code == 400
+    assert post(gzip.compress(b" " * 10_000_001)).status_code == 413
+    assert post(b"1", "br").status_code == 415
+
+
+def test_deep_values_are_refused_or_can_be_read(api: Api, shop: Stage, web: str) -> None:
+    refused = api("POST", at("echo"), web, data="[" * 251 + "]" * 251)
+    assert (refused.status_code, "250 levels" in refused.json()["detail"]) == (400, True)
+    for socket, body in (("fail", "[" * 250 + "]" * 250), ("nest", "250"), ("nest", "960")):
+        call_id = api("POST", at(socket), web, data=body).headers["Flowctl-Call"]
+        assert api("GET", f"/v1/calls/{call_id}", web).status_code == 200
+        assert call_id in shop.say("show", "call", call_id, "-o", "yaml")
+    assert api("GET", "/v1/calls", web).status_code == 200
+    shop.say("queue", "purge", "price.fail.dead", "-y")
+
+
+def test_a_timeout_has_the_address_of_the_result(api: Api, shop: Stage, web: str) -> None:
+    late = api("POST", at("named?named"), web, json={"a": 2}, headers={"Prefer": "wait=1"})
+    assert late.status_code == 504
+    assert late.headers["Flowctl-Call"] == late.json()["call"]
+    assert late.headers["Location"] == late.json()["result"]
+    assert api("GET", late.headers["Location"], web).status_code == 202
+    shop.say("cancel", "--run", late.json()["call"])
+
+
+def test_the_client_warns_of_its_options_that_a_function_also_has(
+    cluster: Cluster, shop: Stage
+) -> None:
+    with Flow("shop", state=cluster.settings.state, broker=cluster.settings.broker) as flow:
+        assert flow.price.read("one", timeout=PATIENCE) == "one/index.html"
+        with pytest.warns(UserWarning, match=r"price.read does not receive key=") as caught:
+            assert flow.price.read(bucket="one", key="a.txt") == "one/index.html"
+        with pytest.warns(UserWarning, match="does not receive delay=") as more:
+            flow.price.read.send("one", delay=0.01).result(PATIENCE)
+        assert {warning.filename for warning in (*caught, *more)} == {__file__}
+        assert flow.price.read.s(key="a.txt")("two", timeout=PATIENCE) == "two/a.txt"

@@ -10,6 +10,7 @@ from msgspec import structs
 
 from flowctl.api.openapi import document, requires_body, takes_text
 from flowctl.model.flow import Argument, Socket, SocketSpec, Task
+from flowctl.recipe.functions import functions
 from tests.stores import NOON
 
 SOCKET = Socket(
@@ -70,3 +71,42 @@ def test_arrays_have_items(annotation: str, schema: object) -> None:
         arguments=(Argument(name="rows", position=0, kind="POSITIONAL_OR_KEYWORD"),),
     )  # fmt: skip
     assert body_of(document([structs.replace(SOCKET, task=task)])) == schema
+
+
+def operation_of(signature: str) -> Any:
+    source = f"def total({signature}): ..."
+    (function,) = functions(source).functions
+    task = Task(
+        processor="price", name="total", module="m", source=source, arguments=function.arguments
+    )
+    paths = document([structs.replace(SOCKET, task=task)])["paths"]
+    return paths["/v1/networks/shop/sockets/price.total"]["post"]
+
+
+def test_a_function_of_several_arguments_takes_an_object_with_named() -> None:
+    operation = operation_of("a: int, b: str, c=1")
+    assert operation["requestBody"]["content"] == {
+        "application/json": {
+            "schema": {
+                "type": "object",
+                "properties": {"a": {"type": "integer"}, "b": {"type": "string"}, "c": {}},
+                "required": ["a", "b"],
+                "additionalProperties": False,
+            }
+        }
+    }
+    assert [item["name"] for item in operation["parameters"] if item.get("required")] == ["named"]
+
+
+@pytest.mark.parametrize(
+    ("signature", "others"),
+    [
+        ("a: int", []),
+        ("a: str", ["text/plain"]),
+        ("a: bytes", ["text/plain", "application/octet-stream"]),
+    ],
+)
+def test_text_and_bytes_are_described_where_they_fit(signature: str, others: list[str]) -> None:
+    operation = operation_of(signature)
+    assert list(operation["requestBody"]["content"]) == ["application/json", *others]
+    assert "named" in [item["name"] for item in operation["parameters"]]

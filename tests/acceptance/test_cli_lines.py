@@ -1,0 +1,107 @@
+"""`--each` with inputs that stay open, are long, or contain a bad line."""
+
+from __future__ import annotations
+
+import json
+import select
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import IO, Any
+
+import pytest
+
+from flowctl.cli.sending import BATCH
+from flowctl.model.messages import MOST_SENT
+from tests.cluster import PATIENCE
+from tests.command import ROOT, Command
+
+pytestmark = pytest.mark.process
+
+RECIPE = """
+version: 1
+network: lines
+processors:
+  a:
+    source: {code: "def f(n): return 2 * n"}
+    sockets: {pipe: f, file: f, long: f, large: f, twice: f}
+"""
+
+
+@contextmanager
+def started(shop: Command, *words: str, stdin: IO[bytes] | int = subprocess.PIPE) -> Iterator[Any]:
+    with subprocess.Popen(
+        [sys.executable, "-m", "flowctl", *words], cwd=ROOT, env=shop.environment, bufsize=0,
+        stdin=stdin, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+    ) as process:  # fmt: skip
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def answer_to(process: Any, line: bytes) -> bytes:
+    process.stdin.write(line)
+    assert select.select([process.stdout], [], [], PATIENCE)[0], "no output while the input is open"
+    return process.stdout.readline().strip()
+
+
+def queued(shop: Command, socket: str) -> int:
+    items = shop.ok("ls", "queues", "-o", "json").json["items"]
+    return sum(item["ready"] for item in items if item["name"] == f"lines.a.{socket}")
+
+
+def test_lines_of_a_pipe_are_sent_as_they_arrive(shop: Command) -> None:
+    with started(shop, "send", "a.pipe", "-", "--each", "--key", "k") as process:
+        ids = [answer_to(process, line) for line in (b"1\n", b"2\n")]
+        assert queued(shop, "pipe") == 2
+        out, err = process.communicate(b"3\nbad\n5\n", PATIENCE)
+    assert (process.returncode, queued(shop, "pipe")) == (2, 3)
+    assert b"line 4: the data is not JSON" in err
+    assert b"3 lines sent before" in err
+    at_once = shop.ok("send", "a.pipe", "-", "--each", "--key", "k", stdin="1\n2\n3\n")
+    assert at_once.out.encode().split() == [*ids, *out.split()]
+
+
+@pytest.mark.parametrize(
+    ("last", "reason"),
+    [(b"bad", b"not JSON"), (b'"%s"' % (MOST_SENT * b"x"), b"16 MiB")],
+    ids=["bad", "large"],
+)
+def test_a_bad_line_late_in_a_file_changes_nothing(
+    shop: Command, tmp_path: Path, last: bytes, reason: bytes
+) -> None:
+    (file := tmp_path / "lines").write_bytes(b"1\n" * (BATCH + 1) + last)
+    with (
+        file.open("rb") as stream,
+        started(shop, "send", "a.file", "-", "--each", stdin=stream) as process,
+    ):
+        out, err = process.communicate(timeout=PATIENCE)
+    assert (process.returncode, out, queued(shop, "file")) == (2, b"", 0)
+    assert b"line %d" % (BATCH + 2) in err
+    assert reason in err
+
+
+def test_several_batches_are_one_document_with_different_keyed_calls(shop: Command) -> None:
+    sent = shop.ok(
+        "send", "a.long", "--each", "--key", "k", "-o", "json", stdin="1\n" * (BATCH + 1)
+    )
+    assert len({item["id"] for item in json.loads(sent.out)["items"]}) == BATCH + 1
+    shop.ok("queue", "purge", "a.long", "-y")
+
+
+def test_a_value_that_is_too_large_or_too_deep_names_the_limit(shop: Command) -> None:
+    large = shop("send", "a.large", "-", "--bytes", stdin="x" * (MOST_SENT + 1))
+    assert f"the limit is {MOST_SENT >> 20} MiB" in large.err
+    deep = shop("send", "a.large", "[" * 5000 + "]" * 5000)
+    assert "nested more than 250 levels" in deep.err
+    assert queued(shop, "large") == 0
+
+
+def test_results_are_printed_while_the_input_is_open(shop: Command) -> None:
+    shop.ok("up", "-d")
+    with started(shop, "call", "a.twice", "-", "--each") as process:
+        assert [answer_to(process, line) for line in (b"1\n", b"2\n")] == [b"2", b"4"]
+    shop.ok("down")
