@@ -206,7 +206,7 @@ class PublishFailed(FlowError):
         remedies = {
             "full": "send again when the processor has caught up",
             "refused": "a policy of the broker may limit the length of the queue: see flowctl doctor",
-            "too large": "send a path or URL of the data instead",
+            "too large": "the limit is 16 MiB, unless the broker has a lower one; send a path or URL of the data instead",
         }
         super().__init__(
             f"{were} not accepted; {first[0]}: {first[1]}",

@@ -21,12 +21,11 @@ from flowctl.model.messages import Failure
 from flowctl.model.naming import leaves_network, named_target
 from flowctl.model.nodes import CANVASES, SOURCELESS, UNMATCHED, Inline, InlineKind, ProcessorType
 from flowctl.portable import tables
-from flowctl.recipe.json_schema import Contract, Violation
+from flowctl.recipe import input_checks
+from flowctl.recipe.json_schema import Violation
 
 PASS = "pass"
 """The only test of a gate."""
-_MAX_VIOLATIONS = 5
-"""Violations in the message of a failure; its details contain more."""
 
 
 class BuiltinProcessors:
@@ -36,20 +35,18 @@ class BuiltinProcessors:
         self._clock = clock
         self.concerns: frozenset[str] = frozenset()
         """The sockets whose calls must be passed to `answer`."""
-        self._contracts: dict[str, Contract] = {}
         self._tables: dict[str, bytes] = {}
 
     def assign(self, processor: ProcessorSpec, sockets: Sequence[Socket]) -> None:
         """Set the processor and its sockets."""
         has_no_code = processor.type in SOURCELESS
         self.concerns = frozenset(s.name for s in sockets if has_no_code or s.spec.schemas)
-        self._contracts.clear()
 
     def answer(self, item: ActiveCall, arguments: Sequence[Argument]) -> CallEnd | None:
         """Return the outcome of a call that needs no executor, else None."""
         spec, type_ = item.route.socket.spec, item.route.processor.spec.type
-        if spec.schemas and (violations := self._violations(item, arguments)):
-            return self._outcome(failure=_failure(violations))
+        if spec.schemas and (violations := _violations(item, arguments)):
+            return self._outcome(failure=input_checks.schema_failure(violations))
         if type_ in CANVASES or type_ is ProcessorType.SCHEMA:
             return self._outcome(result=item.body, content_type=item.content_type)
         if type_ is ProcessorType.GATE and not spec.task:
@@ -63,20 +60,6 @@ class BuiltinProcessors:
     def _outcome(self, **fields: Any) -> CallEnd:
         now = self._clock.now()
         return CallEnd(started_at=now, finished_at=now, duration=0.0, **fields)
-
-    def _violations(self, item: ActiveCall, arguments: Sequence[Argument]) -> list[Violation]:
-        found: list[Violation] = []
-        try:
-            values = _values(item, arguments)
-        except msgspec.DecodeError as error:
-            return [Violation(path="", message=f"invalid JSON: {error}")]
-        for name, text in item.route.socket.spec.schemas.items():
-            if name in values:
-                contract = self._contracts.get(text) or self._contracts.setdefault(
-                    text, Contract(text)
-                )
-                found += contract.violations(values[name], name)
-        return found
 
     def _emitted(self, inline: Inline) -> CallEnd:
         try:
@@ -92,32 +75,26 @@ class BuiltinProcessors:
         return self._tables[inline.text]
 
 
+def _violations(item: ActiveCall, arguments: Sequence[Argument]) -> list[Violation]:
+    try:
+        return input_checks.violations(item.route.socket.spec, _values(item, arguments))
+    except msgspec.DecodeError as error:
+        return [Violation(path="", message=f"invalid JSON: {error}")]
+
+
 def _values(item: ActiveCall, arguments: Sequence[Argument]) -> Mapping[str, Any]:
     """Return the values of an input by argument name; the whole input has an empty name."""
     if item.parts:
         start, values = 0, {}
         for name, content_type, size in item.parts:
             if content_type == "application/json":
-                values[name] = decoding.decode(item.body[start : start + size], Any)
+                values[name] = decoding.json_value(item.body[start : start + size])
             start += size
         return values
-    value = decoding.decode(item.body, Any)
-    if item.named:
-        return {**value, "": value} if isinstance(value, dict) else {"": value}
-    spec = item.route.socket.spec
-    names = [argument.name for argument in arguments]
-    if spec.wait_all and isinstance(value, list):
-        return {"": value, **dict(zip(names, value, strict=False))}
-    # Before an executor has reported the function, a single schema may refer to a single argument.
-    first = names[0] if names else next(iter(spec.schemas))
-    return {"": value, first: value}
-
-
-def _failure(violations: Sequence[Violation]) -> Failure:
-    shown = "; ".join(map(str, violations[:_MAX_VIOLATIONS]))
-    more = len(violations) - _MAX_VIOLATIONS
-    message = shown + (f"; and {more} more" if more > 0 else "")
-    return Failure(type="schema", message=message, details=msgspec.to_builtins(violations))
+    value = decoding.json_value(item.body)
+    return input_checks.values_by_name(
+        item.route.socket.spec, arguments, value, is_named=item.named
+    )
 
 
 def call_extras(

@@ -313,7 +313,7 @@ def _complete(failure: Failure, route: Route, message: Message) -> Failure:
     value: object = None
     if len(message.body) <= _MAX_INPUT and message.content_type == "application/json":
         try:
-            value = decoding.decode(message.body, Any)
+            value = decoding.json_value(message.body)
         except msgspec.DecodeError:
             value = message.body.decode(errors="replace")
     return msgspec.structs.replace(

@@ -7,6 +7,7 @@ import json
 import sys
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from importlib import import_module
 from itertools import chain
 from pathlib import Path
@@ -254,12 +255,37 @@ def show_rows(values: Iterable[Any], flags: Flags) -> None:
 
 def show_items(kind: str, items: Sequence[Document], flags: Flags) -> None:
     """Write what a command created: the IDs, one per line, or a document or row for each."""
-    if flags.output is OutputFormat.JSONL:
-        show_lines(items, flags)
-    elif flags.output in (OutputFormat.JSON, OutputFormat.YAML, OutputFormat.CSV):
-        show_object(kind, {"items": items}, flags)
-    else:
-        emit("".join(f"{item['id']}\n" for item in items))
+    with item_writer(kind, flags) as write:
+        write(items)
+
+
+@contextmanager
+def item_writer(kind: str, flags: Flags) -> Iterator[Callable[[Sequence[Document]], None]]:
+    """Yield a function that writes further items as `show_items` does; a document is completed also after an error."""
+    is_whole_query = bool(flags.jq) and flags.output is not OutputFormat.JSONL
+    pages: list[Table] = []
+    next_pages = iter(lambda: pages.pop() if pages else None, None)
+    writer = _WRITERS.get(flags.output, _write_names)(next_pages, flags)
+    kept: list[Document] = []
+    has_begun = False
+
+    def write(items: Sequence[Document]) -> None:
+        nonlocal has_begun
+        has_begun = True
+        if is_whole_query:
+            kept.extend(items)
+        elif items or flags.output is not OutputFormat.CSV:
+            pages.append(Table(kind, (), (), tuple(items), tuple(item["id"] for item in items)))
+            next(writer)
+            sys.stdout.flush()
+
+    try:
+        yield write
+    finally:
+        if has_begun and is_whole_query:
+            show_object(kind, {"items": kept}, flags)
+        elif has_begun:
+            next(writer, None)  # the end of the document
 
 
 def show_lines(values: Iterable[Any], flags: Flags) -> None:

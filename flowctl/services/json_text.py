@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 
-from flowctl import texts
+from flowctl import decoding, texts
 from flowctl.errors import InvalidInput, NotText
 from flowctl.portable import json_values
 
@@ -33,6 +33,7 @@ def normalized(content: str | bytes) -> bytes:
         InvalidInput: it is not valid JSON; the message contains the position and the cause.
     """
     text = content.removeprefix("\ufeff") if isinstance(content, str) else _decoded(content)
+    refuse_deep(text.encode(errors="replace"))
     try:
         return json_values.dump(json_values.parse(text)).encode()  # 1e999 is no JSON
     except json_values.RepeatedKey as error:
@@ -40,8 +41,21 @@ def normalized(content: str | bytes) -> bytes:
     except json.JSONDecodeError as error:
         reason, remedy = _cause(error)
         raise _refused(f"{_place(text, error.pos)}: {reason}", remedy) from error
-    except (ValueError, RecursionError) as error:
+    except ValueError as error:
         raise _refused(str(error)) from error
+
+
+def refuse_deep(body: bytes) -> None:
+    """Raise `InvalidInput` for a JSON text that is nested too deeply to be the input of a call."""
+    if decoding.depth(body) > decoding.MAX_DEPTH:
+        raise too_deep()
+
+
+def too_deep() -> InvalidInput:
+    """Return the error for an input that is nested too deeply."""
+    return InvalidInput(
+        f"the value cannot be sent: {decoding.TOO_DEEP}", remedy="flatten it, or send it as text"
+    )
 
 
 def _decoded(content: bytes) -> str:

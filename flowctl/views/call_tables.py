@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import Any
 
+from flowctl import decoding
 from flowctl.formatting import (
     NOTHING,
     age,
@@ -212,10 +213,11 @@ def body_text(content_type: str, body: bytes, limit: int = _PREVIEW) -> str:
 
 
 def body_value(content_type: str, body: bytes) -> Any:
-    """Return a body as a JSON value: the value itself, text, or base64 for bytes."""
+    """Return a body as a JSON value: the value itself, text (also if it is too deep), or base64 for bytes."""
     if content_type in _JSON:
         try:
-            return json.loads(body)
+            is_deep = decoding.depth(body) > decoding.MAX_DEPTH
+            return body.decode() if is_deep else json.loads(body)
         except ValueError:
             return body.decode(errors="replace")
     if content_type.startswith("text/"):
