@@ -157,7 +157,7 @@ class Calls:
                     raise
                 network = ""
             check(token, Right.SEND, network)
-            return cancellations.cancel(control, call_id)
+            return cancellations.cancel(control.limited(token).acting("api"), call_id)
 
         gone = await asyncio.to_thread(act)
         return _accepted(call_id) if gone.unconfirmed else Response(status_code=204)

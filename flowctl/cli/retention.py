@@ -81,8 +81,7 @@ def gc(
         if dry_run:
             found = retention.survey(control, wanted, network)
         else:
-            control.may_write()
-            found = retention.collect(control, wanted, network)
+            found = retention.collect_now(control, wanted, network)
         if has_images:
             found += _images(session, control, older_than, is_asked=bool(kinds), is_dry_run=dry_run)
         show_table(collected(found, control.clock.now(), is_done=not dry_run), session.flags)

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
+from flowctl.errors import Denied
 from flowctl.model.summaries import QueueRow
 from flowctl.presenters.selection import Page, Selection
 from flowctl.services import blocked_messages, orphaned_queues, queues, trash
@@ -26,7 +29,9 @@ def _queue(control: Control, name: str) -> Sheet:
     (row,) = blocked_messages.explained(
         control, rows or [QueueRow(full, "", orphaned_queues.LEFT, full)]
     )
-    waiting = queues.peek(control, full, limit=10) if row.ready or row.delayed else []
+    waiting = []
+    with suppress(Denied):  # everyone may see the length of a queue
+        waiting = queues.peek(control, full, limit=10) if row.ready or row.delayed else []
     oldest = ("Oldest messages", traffic_views.messages(waiting, now))
     return flow_views.row_sheet("queue", full, flow_views.QUEUES, row, now, oldest)
 

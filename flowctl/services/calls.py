@@ -16,7 +16,6 @@ from flowctl.errors import (
     NotFound,
     Refused,
 )
-from flowctl.model.access import Right
 from flowctl.model.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, CallFilter
 from flowctl.model.calls import Answer, Call
 from flowctl.model.embedding import EntrySocket, owner
@@ -286,9 +285,3 @@ def run(control: Control, name: str) -> list[Call]:
     """
     calls = control.store.traffic.run(RunId(name))
     return calls or control.store.traffic.run(find(control, name).run_id)
-
-
-def delete(control: Control, wanted: CallFilter) -> int:
-    """Delete the records of calls with their results, and return their number."""
-    control.may_write(Right.OPERATE, wanted.network or control.settings.network)
-    return control.store.traffic.delete_calls(wanted)

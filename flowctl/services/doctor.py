@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from datetime import timedelta
 from pathlib import Path
 from typing import Literal
@@ -13,12 +14,13 @@ from typing import Literal
 from msgspec import Struct
 
 import flowctl
-from flowctl.errors import FlowError, Unavailable
+from flowctl.errors import BrokerUnavailable, FlowError, Unavailable
 from flowctl.formatting import first_of
 from flowctl.model.access import Right, Role
 from flowctl.model.states import GONE, AgentStatus
 from flowctl.planning.shortage import why_forbidden
 from flowctl.services import (
+    accounts,
     broker_policies,
     certificates,
     connections,
@@ -73,6 +75,7 @@ def examine(control: Control, management: str | None = None) -> list[Finding]:
         found += _tried(_isolation, control, management)
         found += _tried(_policies, control, management)
         found += _tried(_transactions, control)
+        found += _tried(_accounts, control, management)
     return found
 
 
@@ -246,6 +249,12 @@ def _policies(control: Control, management: str) -> Iterator[Finding]:
 def _transactions(control: Control) -> Iterator[Finding]:
     for held in obstacles.held_events(control):
         yield Finding(check="transactions", grade="warn", said=held.what, remedy=held.remedy)
+
+
+def _accounts(control: Control, management: str) -> Iterator[Finding]:
+    with suppress(BrokerUnavailable):  # `_isolation` reports it
+        for problem, remedy in accounts.problems(control, management):
+            yield Finding(check="accounts", grade="warn", said=problem, remedy=remedy)
 
 
 def _pair(control: Control) -> Iterator[Finding]:

@@ -135,6 +135,11 @@ class PasswordChange:
                 f"{first_of(others)} would be locked out: not on one of these hosts",
                 remedy="name all hosts, remove old agents with `flowctl agent rm`, or use --force",
             )
+        if other := self._other_installation():
+            raise Refused(
+                f"the same user also serves {other}, whose programs would be locked out",
+                remedy="give each installation separate users, or use --force",
+            )
         # Its own copy of a SCRAM verifier would be invalid even after the old password is set again.
         if "state" in self.urls and self._control.store.connections.is_pooled():
             raise Refused(
@@ -151,7 +156,7 @@ class PasswordChange:
             Conflict: another change is running on this machine.
             FlowError: a server did not take its password; all processes can still log in.
         """
-        self._control.may_write()
+        self._control.refuse_readonly()
         outcomes = {outcome.host: outcome for outcome in checked}
         with self._alone():
             self._was_interrupted = self.is_interrupted
@@ -183,6 +188,18 @@ class PasswordChange:
                 f"{self._account} is not an account of daemons",
                 remedy=f"flowctl user passwd {self._account}",
             )
+        accounts.check_managed(self._control, self._account)
+        self._broker_users().save(self._account)  # refuses the user of another installation
+
+    def _other_installation(self) -> str:
+        """Return another database or virtual host that the users of the URLs serve; else empty."""
+        if self._account:
+            return ""
+        if "state" in self.urls and (found := self._control.store.accounts.other_databases()):
+            return f"database {first_of(found)}"
+        user = passwords.user_of(self.urls.get("broker", ""))
+        host = user and self._broker_users().other_installation(user)
+        return host and f"virtual host {host}"
 
     def _daemons(self) -> Iterator[tuple[str, str]]:
         """Yield the daemons that may use the logins, with their hosts; waiting schedulers are unknown."""

@@ -11,7 +11,7 @@ from contextlib import suppress
 from msgspec import Struct, structs
 
 from flowctl.broker.base import QueuePosition
-from flowctl.errors import NotFound, StateDenied, TimedOut
+from flowctl.errors import Denied, NotFound, StateDenied, TimedOut
 from flowctl.formatting import clock_time, plural
 from flowctl.model.call_queries import CallFilter
 from flowctl.model.calls import Call, Result
@@ -75,8 +75,9 @@ def _search(control: Control, name: str) -> Found:
     remedy = EXPIRED
     for patience in (0.0,) if is_embedded else _SEARCHES:
         try:
+            control.may_read_messages(*control.limits())
             place = control.broker.locate(name, rows)
-        except StateDenied:  # the account may not read queues, but records
+        except Denied:  # the user may not read queues, but records
             place, remedy = None, UNSEARCHED
         if place:
             return _found(control, place, rows.get(place.queue))

@@ -166,6 +166,7 @@ def peek(control: Control, queue: str, *, limit: int = 50, offset: int = 0) -> l
 
     A queue that does not exist yet is empty.
     """
+    control.may_read_messages(network_of(queue))
     try:
         return queue_contents.peek(control, queue, limit=limit, offset=offset)
     except NotFound:
@@ -174,6 +175,7 @@ def peek(control: Control, queue: str, *, limit: int = 50, offset: int = 0) -> l
 
 def browse(control: Control, queue: str) -> Iterator[list[Message]]:
     """Yield all messages of a queue in batches, oldest first, without removing them."""
+    control.may_read_messages(network_of(queue))
     with suppress(NotFound):
         yield from queue_contents.browse(control, queue)
 
@@ -250,6 +252,7 @@ def retry(control: Control, queue: str, ids: Sequence[str], *, limit: int = 0) -
     All go, or the first `limit`, or those with these ids, except cancelled ones (`cancelled_runs.left_out`).
     """
     control.may_write(Right.SEND, network_of(queue))
+    change_log.check_locks(control, [f"queue/{queue}"])
     named, read = full_ids(control, queue, ids), partial(everything, control, queue)
     letters = letters_to_send(control, network_of(queue), read, named, limit)
     sent = return_letters(control, queue, letters)
@@ -271,6 +274,7 @@ def move(control: Control, source: str, target: str, ids: Sequence[str], *, limi
         Refused: the target has no consumer.
     """
     control.may_write(Right.OPERATE, network_of(source), network_of(target))
+    change_log.check_locks(control, [f"queue/{source}", f"queue/{target}"])
     if source == target:
         raise InvalidInput("source and target are the same queue")
     if target not in modelled(control):

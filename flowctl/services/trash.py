@@ -86,9 +86,7 @@ def _forget(control: Control, queue: str) -> None:
 
 def listed(control: Control, network: str = "") -> list[QueueRow]:
     """Return the queues of purged messages, oldest first, with what they hold."""
-    found = control.store.journal.trash()
-    chosen = scope(control, network)
-    found = [trash for trash in found if not chosen or trash.origin.startswith(f"{chosen}.")]
+    found = _thrown(control, scope(control, network))
     depths = queue_contents.depths(control, [trash.queue for trash in found])
     return [
         QueueRow(
@@ -104,18 +102,30 @@ def listed(control: Control, network: str = "") -> list[QueueRow]:
     ]
 
 
+def _thrown(control: Control, network: str) -> list[Trash]:
+    found = control.store.journal.trash()
+    return [trash for trash in found if not network or trash.origin.startswith(f"{network}.")]
+
+
 def empty(control: Control) -> int:
-    """Delete all trash for good and return how many queues it was."""
-    control.may_write(Right.OPERATE)
+    """Delete the trash of the selected network, or all, for good; return how many queues it was."""
+    network = scope(control)
+    control.may_write(Right.OPERATE, *([network] if network else control.limits()))
+    found = _thrown(control, network)
+    change_log.check_locks(control, (f"queue/{trash.origin}" for trash in found))
     number = change_log.note(control, "empty", "flowctl queue trash --empty", (), "")
-    count = expire(control, None)
+    count = _delete(control, found)
     control.store.journal.settle(number, f"{plural(count, 'queue')} of trash")
     return count
 
 
 def expire(control: Control, before: datetime | None) -> int:
     """Delete the trash that is older than a moment and return how many queues it was."""
-    names = [trash.queue for trash in control.store.journal.trash(before)]
+    return _delete(control, control.store.journal.trash(before))
+
+
+def _delete(control: Control, found: Sequence[Trash]) -> int:
+    names = [trash.queue for trash in found]
     if not names:
         return 0
     try:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from msgspec import Struct
+from msgspec import Struct, convert, to_builtins
 from msgspec.structs import replace
 
 from flowctl.errors import Conflict, NotFound, Refused
 from flowctl.formatting import plural
 from flowctl.model.access import Right
-from flowctl.model.flow import NetworkSpec
+from flowctl.model.flow import NetworkSpec, ProcessorSpec
 from flowctl.model.journal import (
     FOLLOW,
     DesiredState,
@@ -41,8 +41,8 @@ from flowctl.services.control import Control
 from flowctl.services.networks import refuse_while_waiting
 
 _RECENT = 500
-_OPERATIONS = frozenset({"scale", "start", "pause", "stop", "restart", "open", "close"})
-"""Actions that need the right to operate; others on networks change their recipe or code."""
+_OPERATED = frozenset({"requested", "gate", "serving", "lock"})
+"""Kinds of differences that operators make, besides those of the concurrency."""
 
 
 class Due(Struct, frozen=True, kw_only=True):
@@ -165,7 +165,7 @@ def _refuse_undo(entry: Entry) -> None:
 
 
 def _reverse(control: Control, entry: Entry, *, again: bool, force: bool) -> None:
-    right = Right.OPERATE if entry.shift or entry.action in _OPERATIONS else Right.DEVELOP
+    right = Right.OPERATE if all(map(_is_operated, entry.differences)) else Right.DEVELOP
     control.may_write(right, entry.network)
     if entry.shift is not None:
         _shift(control, entry, entry.shift, again=again)
@@ -178,7 +178,17 @@ def _reverse(control: Control, entry: Entry, *, again: bool, force: bool) -> Non
         _network(control, entry, again=again, force=force)
 
 
+def _is_operated(change: Difference) -> bool:
+    if change.kind != "processor" or change.before is None or change.after is None:
+        return change.kind in _OPERATED
+    before, after = (
+        convert(to_builtins(spec), ProcessorSpec) for spec in (change.before, change.after)
+    )
+    return replace(before, cpus=after.cpus) == after
+
+
 def _shift(control: Control, entry: Entry, shift: Shift, *, again: bool) -> None:
+    change_log.check_locks(control, entry.objects)
     if again:
         _shift_again(control, entry, shift)
         return

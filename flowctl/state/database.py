@@ -23,6 +23,7 @@ from flowctl.clock import TOLERANCE, Clock, ClusterClock, SystemClock, time_left
 from flowctl.errors import FlowError, InvalidInput, OutcomeUnknown, SchemaMismatch, StateUnavailable
 from flowctl.forking import PATIENCE as FORK_PATIENCE
 from flowctl.forking import ProcessBound, notice
+from flowctl.state.account_payloads import PayloadsHidden, with_visible_parts
 from flowctl.state.drivers import PATIENCE, Driver, Kind, Mode
 
 T = TypeVar("T")
@@ -96,6 +97,7 @@ class Database(ProcessBound):
         self._timer = SystemClock()
         self._pause = threading.Event()
         self._clock_due = 0.0
+        self._hides_payloads = False
         self.lost_at: float | None = None
         """The monotonic time since which the server is unreachable; None while it answers."""
         self._begin()
@@ -127,6 +129,8 @@ class Database(ProcessBound):
     def execute(self, sql: str, params: Sequence[Any] | None = None) -> Any:
         """Execute a statement in the present unit of work and return its cursor."""
         cursor = self.cursor()
+        if self._hides_payloads:
+            sql = with_visible_parts(sql)
         with representable():
             cursor.execute(sql, tuple(params) if params else ())
         return cursor
@@ -277,6 +281,9 @@ class Database(ProcessBound):
         trouble = self.driver.understand(error)
         if trouble.kind is Kind.SCHEMA:
             raise self._mismatch(session) or trouble.error from error
+        if isinstance(trouble.error, PayloadsHidden) and not self._hides_payloads:
+            self._hides_payloads = True
+            return
         is_lost = trouble.kind is Kind.LOST
         self.lost_at = (self.lost_at or self._timer.monotonic()) if is_lost else None
         if is_lost:

@@ -154,6 +154,8 @@ class Timers(Repository):
     def _change_all(
         self, source: str, target: str | None, ids: Sequence[str] | None, limit: int
     ) -> int:
+        if not self.counts([source]):  # needs no privilege to change timers
+            return 0
         count = 0
         for named in [None] if ids is None else chunks(ids):
             while size := min(_CHUNK, limit - count) if limit else _CHUNK:
