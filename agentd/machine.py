@@ -264,9 +264,11 @@ class Machine:
         for state, seen in self._described:
             if state.wanted is None or state.removed or state.finished:
                 continue
-            if seen != state.reported and not is_waking(state, now):
-                state.reported = seen
-                yield ReportDeployment(state.key, *seen)
+            is_failed = seen[0] is DeploymentStatus.ERROR
+            report = (*seen, state.wanted.processor.version if is_failed else -1)
+            if report != state.reported and not is_waking(state, now):
+                state.reported = report
+                yield ReportDeployment(state.key, *report)
 
     def _report_status(self, now: float) -> Iterator[Command]:
         due = self._beat_at is None or now - self._beat_at >= self._interval

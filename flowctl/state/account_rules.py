@@ -179,7 +179,7 @@ RULES: dict[str, Rule] = {
             "operate": f"UPDATE (requested_status, {_STAMP})",
             "operate everywhere": "DELETE",
             "develop": _ALL,
-            "agent": "UPDATE (status, reason), DELETE",
+            "agent": "UPDATE (status, reason, failed_version), DELETE",
             "scheduler": _ALL,
         },
         limits=dict.fromkeys(("UPDATE", "DELETE"), OF_HOST),

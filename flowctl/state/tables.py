@@ -252,6 +252,7 @@ class DeploymentRow(RecordTable):
     status = EnumColumn(DeploymentStatus)
     reason = TextColumn()
     pinned = BooleanField()
+    failed_version = BigIntegerField(default=-1)
 
 
 class WorkerRow(RecordTable):
