@@ -13,6 +13,7 @@ from flowctl.model.call_queries import CallFilter
 from flowctl.model.states import Desired
 from flowctl.presenters import kinds
 from flowctl.services import (
+    call_changes,
     calls,
     change_log,
     fleet,
@@ -64,7 +65,7 @@ CHANGES: list[tuple[Role, Act]] = [
     (Role.OPERATOR, lambda control: processors.scale(control, "shop/parse", "+1")),
     (Role.OPERATOR, lambda control: processors.restart(control, "shop/parse")),
     (Role.OPERATOR, lambda control: queues.purge(control, "shop.parse.rows")),
-    (Role.OPERATOR, lambda control: calls.delete(control, CallFilter(network="shop"))),
+    (Role.OPERATOR, lambda control: call_changes.delete(control, CallFilter(network="shop"))),
     (Role.OPERATOR, trash.empty),
     (Role.OPERATOR, drain),
     (Role.DEVELOPER, remove),
@@ -113,7 +114,8 @@ def test_queues_of_other_networks_are_not_found(control: Control) -> None:
     limited = control.limited(token(Role.ADMIN, "shop"))
     assert {row.network for row in queues.listed(limited)} == {"shop"}
     assert len(queues.peek(limited, queues.find(limited, "parse.rows"))) == 1
-    assert queues.peek(limited, "mail.parse.rows") == []
+    with pytest.raises(Denied):
+        queues.peek(limited, "mail.parse.rows")
     with pytest.raises(NotFound):
         queues.find(limited, "mail.parse.rows")
 
