@@ -35,6 +35,12 @@ class DrainWorker(Struct, frozen=True):
     key: Key
 
 
+class CutWorkerShort(Struct, frozen=True):
+    """Have the worker interrupt its calls and exit; answered by `Exited`."""
+
+    key: Key
+
+
 class KillWorker(Struct, frozen=True):
     """Kill the worker; answered by `Exited`."""
 
@@ -107,6 +113,7 @@ Command = (
     BuildEnvironment
     | StartWorker
     | DrainWorker
+    | CutWorkerShort
     | KillWorker
     | WatchQueues
     | RecordIdle

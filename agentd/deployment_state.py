@@ -9,10 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from math import inf
 
 from agentd.daemon_actions import (
     BuildEnvironment,
     Command,
+    CutWorkerShort,
     DeleteWorker,
     DrainWorker,
     FinishDeployment,
@@ -33,8 +35,8 @@ KILLED_BY_USER = "was killed by a user"
 class Timeouts:
     """Time limits in seconds, and the limits of a crash loop."""
 
-    drain: float = 35.0
-    """Time to exit before it is killed: that for its running calls, and five seconds more."""
+    cut_short: float = 10.0
+    """Time to exit after its calls were interrupted, before it is killed."""
     silence: float = 20.0
     """Time without a status update after which a worker counts as hung."""
     startup: float = 60.0
@@ -60,7 +62,10 @@ class WorkerProcess:
     report: WorkerReport | None = None
     silence: float = 0.0
     """Seconds without a status update, counting only time in which this agent ran."""
-    drain_by: float = 0.0
+    is_draining: bool = False
+    """Whether it was requested to end after its running calls."""
+    kill_at: float = inf
+    """Set when its calls were interrupted."""
     killed: str = ""
     """Why it was killed; empty if it was not."""
     environment: BuiltEnvironment | None = None
@@ -169,13 +174,31 @@ def decide(
     *,
     ending: bool,
     may_start: bool = True,
+    is_forced: bool = False,
 ) -> list[Command]:
-    """Return the commands that this deployment needs now, and record that they were issued."""
+    """Return the commands that this deployment needs now, and record that they were issued.
+
+    `is_forced`: the agent ends without waiting for running calls.
+    """
     if state.worker is None:
         return list(_start_missing(state, agent, now, ending=ending, may_start=may_start))
     if state.worker.pid == 0 or state.worker.killed:
         return []
+    if state.worker.kill_at < inf:
+        is_late = now >= state.worker.kill_at
+        return [_kill(state, state.worker, "did not end in time")] if is_late else []
+    if is_forced or _is_forced_by_user(state, state.worker, ending):
+        state.worker.is_draining, state.worker.kill_at = True, now + limits.cut_short
+        return [CutWorkerShort(state.key)]
     return list(_supervise(state, state.worker, now, limits, ending=ending))
+
+
+def _is_forced_by_user(state: DeploymentState, worker: WorkerProcess, ending: bool) -> bool:
+    """Return whether a user wants to kill a worker that is to end anyway: its calls may clean up."""
+    if state.wanted is None or state.wanted.doomed != worker.pid:
+        return False
+    is_restarted = worker.version.restarts != state.wanted.processor.restarts
+    return worker.is_draining or state.must_stop or ending or is_restarted
 
 
 def _start_missing(
@@ -236,11 +259,10 @@ def _supervise(
     timeouts = limits.silence if worker.report else limits.startup
     if state.wanted and state.wanted.doomed == worker.pid:
         yield _kill(state, worker, KILLED_BY_USER)
-    elif worker.drain_by:
-        if now >= worker.drain_by:
-            yield _kill(state, worker, "did not end in time")
     elif worker.silence >= timeouts:
         yield _kill(state, worker, f"did not update its status for {timeouts:.0f} s")
+    elif worker.is_draining:
+        pass  # its calls may take any time
     elif (
         state.must_stop
         or ending
@@ -249,7 +271,7 @@ def _supervise(
         or _lost_container(state, worker)
         or (_is_built(state) and not _can_stay(state, worker))
     ):
-        worker.drain_by = now + limits.drain
+        worker.is_draining = True
         yield DrainWorker(state.key)
     elif _is_built(state):
         pass  # the worker has not read the new version yet
@@ -348,11 +370,7 @@ def update_worker(
         state.reached_concurrency = report.executors
     if now - worker.since >= stable_after and not state.outdated:
         reset_failures(state)
-    return before is None or _visible(report) != _visible(before)
-
-
-def _visible(report: WorkerReport) -> tuple[object, ...]:
-    return report.status, report.executors, report.reason
+    return before is None or report.is_news_after(before)
 
 
 def record_exit(
@@ -365,7 +383,7 @@ def record_exit(
 ) -> None:
     """Record that the worker process has ended, and when to start it again."""
     worker, state.worker, state.reached_concurrency = state.worker, None, 0
-    if worker is None or worker.drain_by or state.must_stop:
+    if worker is None or worker.is_draining or state.must_stop:
         return
     if worker.killed == KILLED_BY_USER:
         state.restarts += 1

@@ -41,6 +41,7 @@ from agentd.processes import Identity
 from agentd.worker.identity import Identity as WorkerIdentity
 from agentd.worker.identity import read_identity
 from agentd.worker.os_user import remove_scratch
+from agentd.worker.shutdown import CUT_SIGNAL
 from agentd.worker.status_file import read_status
 from agentd.worker_registry import RegistryEntry, WorkerRegistry
 from flowctl import wakeup
@@ -247,6 +248,10 @@ class WorkerProcesses:
     def drain(self, key: Key) -> None:
         """Tell a worker to finish its calls and exit."""
         self._signal(key, signal.SIGTERM)
+
+    def cut_short(self, key: Key) -> None:
+        """Have a worker interrupt its calls and exit."""
+        self._signal(key, CUT_SIGNAL)
 
     def kill(self, key: Key) -> None:
         """Kill a worker."""

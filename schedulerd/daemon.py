@@ -231,6 +231,7 @@ class Daemon:
         tasks: tuple[tuple[str, float, str, Callable[[LeaderTasks], int]], ...] = (
             (PROMPT, 2.0, "outbox", self._publish_unsent),
             (PROMPT, 5.0, "claims", lambda leader: leader.claims.reissue(now())),
+            (SLOW, 5.0, "unattended", lambda _: control.store.traffic.reset_unattended()),
             (SLOW, policy.autoscale_every, "autoscale", self._rescale),
             (SLOW, policy.sample_every, "stats", lambda leader: leader.sampler.run(now())),
             (SLOW, policy.alerts_every, "alerts", lambda leader: leader.alert_monitor.run(now())),

@@ -93,6 +93,12 @@ class ContainedExecutor:
                     linux.pidfd_send_signal(self._first_process, signal.SIGKILL)
             self._container.end()
 
+    def send_signal(self, number: int) -> None:
+        """Have the first process send a signal to the executor."""
+        if self._control:
+            with suppress(OSError):  # the container has ended
+                self._control.send(bytes([number]))
+
     def reap(self) -> int:
         """Return the exit status of the executor after all processes in the container have ended."""
         status = _KILLED if self._is_ended else self._read_status()

@@ -25,6 +25,8 @@ def next_attempt(
 ) -> float | None:
     """Return the seconds until the next attempt, or None where there is none."""
     rule = processor.spec.retry
+    if failure.type == "interrupted":  # by a forced stop, which is no fault of the call
+        return 0.0
     if failure.type in _CRASHES and message.attempt < CRASH_ATTEMPTS:
         return 0.0
     if message.attempt > rule.max or failure.type in _FINAL:

@@ -15,7 +15,7 @@ from flowctl.model.flow import Processor
 from flowctl.model.states import HALTED, DeploymentStatus, Desired, ProcessorStatus, WorkerStatus
 from flowctl.planning import blocked
 from flowctl.planning.health import health as judge
-from flowctl.services import fleet, obstacles, processors, waiting
+from flowctl.services import fleet, obstacles, processors, running_calls, waiting
 from flowctl.services.control import Control
 
 _SHOWN = 5
@@ -156,7 +156,8 @@ def _standing(
         refuse_broken(processor)
     missing = [(item, state) for item in seen if not (state := _check_placed(control, item)).done]
     if missing:
-        return _blocked(control, missing) or _hindered(control, missing[0][1])
+        state = _blocked(control, missing) or _hindered(control, missing[0][1])
+        return _with_calls(control, seen, state)
     late = [item for item in seen if _is_served_by_old(control, item, since)]
     sentence = "the workers of {} are being replaced"
     if not late and (names := _with_old_plugs(control, seen)):
@@ -168,9 +169,17 @@ def _standing(
         missing = [
             (item, waiting.ConditionState(False, sentence.format(item.name))) for item in late
         ]
-        return _blocked(control, missing) or missing[0][1]
+        return _with_calls(control, seen, _blocked(control, missing) or missing[0][1])
     working = [item for item in seen if not item.spec.network]
     return waiting.ConditionState(True, _reached(working) or "the network has no processors")
+
+
+def _with_calls(
+    control: Control, found: Sequence[Processor], missing: waiting.ConditionState
+) -> waiting.ConditionState:
+    """Add the calls to the sentence that ending workers of these processors wait for."""
+    calls = running_calls.of_ending_workers(control, found)
+    return structs.replace(missing, sentence=f"{missing.sentence}; {calls}") if calls else missing
 
 
 def _check_placed(control: Control, processor: Processor) -> waiting.ConditionState:

@@ -309,16 +309,16 @@ def running_daemons(settings: Settings, control: Control, *, cpus: int) -> Itera
     members = local_daemons.start(
         settings, local_daemons.StartRequest(agents=("local",), cpus=cpus), detached=False
     )
-    workers: list[int] = []
+    force = False
     try:
         local_daemons.await_ready(control, members)
         yield control
     except BaseException:
         # Results of calls that still run are not used, so do not wait for them.
-        workers = [worker.pid for worker in control.store.fleet.workers(agent="local")]
+        force = True
         raise
     finally:
-        local_daemons.stop(settings.paths, members, control.clock, workers=workers)
+        local_daemons.stop(settings.paths, members, control.clock, force=force)
 
 
 def read_feed(text: str, *, stdin: Callable[[], bytes]) -> SocketInputs:

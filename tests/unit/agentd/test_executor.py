@@ -38,7 +38,7 @@ def test_the_program_needs_an_old_python_and_nothing_else(file: Path) -> None:
             imported |= {alias.name.partition(".")[0] for alias in node.names}
         elif isinstance(node, ast.ImportFrom) and not node.level:
             imported.add((node.module or "").partition(".")[0])
-    assert imported <= set(sys.stdlib_module_names)
+    assert imported <= {*sys.stdlib_module_names, "annotationlib"}  # that one since Python 3.14
 
 
 def test_a_worker_that_outlived_an_upgrade_still_starts_executors(tmp_path: Path) -> None:
