@@ -24,6 +24,7 @@ from flowctl.model.states import (
 from flowctl.state import agent_requests
 from flowctl.state.assignments import assignments
 from flowctl.state.bulk_sql import chunks
+from flowctl.state.call_leases import reset_running
 from flowctl.state.confirmations import forget_process, forget_worker
 from flowctl.state.database import (
     Database,
@@ -63,6 +64,7 @@ from flowctl.state.tables import (
     NodeRow,
     WorkerRow,
 )
+from flowctl.state.traffic_tables import CallRow
 
 
 class Fleets(Repository):
@@ -224,14 +226,26 @@ class Fleets(Repository):
 
     @writing
     def report(
-        self, deployment_name: str, network: str, status: DeploymentStatus, reason: str = ""
+        self,
+        deployment_name: str,
+        network: str,
+        status: DeploymentStatus,
+        reason: str = "",
+        failed_version: int = -1,
     ) -> None:
         """Write the observed status of a deployment; a deleted deployment is ignored."""
         where = exactly(DeploymentRow, network=network, name=deployment_name)
         for old in load(self.database, Deployment, DeploymentRow, *where):
-            if (old.status, old.reason) == (status, reason):
+            if (old.status, old.reason, old.failed_version) == (status, reason, failed_version):
                 continue
-            update(self.database, DeploymentRow, where, status=status, reason=reason)
+            update(
+                self.database,
+                DeploymentRow,
+                where,
+                status=status,
+                reason=reason,
+                failed_version=failed_version,
+            )
             record_status(self.database, "deployment", [old], status, reason)
 
     @writing
@@ -291,6 +305,7 @@ class Fleets(Repository):
     def forget_worker(self, name: str) -> None:
         """Delete the record of a worker that has ended."""
         forget_worker(self.database, name)  # its record may have been deleted with its network
+        reset_running(self.database, CallRow.worker == name)
         delete(self.database, WorkerRow, WorkerRow.name == name)
 
     @snapshot
