@@ -13,11 +13,12 @@ from collections.abc import Iterator, Sequence
 import msgspec
 
 from agentd.worker.active_call import ActiveCall
-from agentd.worker.routing import ABSENT, waiting
+from agentd.worker.routing import waiting
 from flowctl.errors import Malformed
 from flowctl.model.flow import Argument, JoinMode
 from flowctl.model.joining import Arrival, Slot, needs, takes
 from flowctl.model.messages import Gather, Message
+from flowctl.model.plug_messages import ABSENT, find_scatter, gather_key
 
 JSON = "application/json"
 
@@ -65,6 +66,7 @@ def arrival(item: ActiveCall, arguments: Sequence[Argument]) -> Arrival:
         call=waiting(item.route, message, received_at=item.received_at),
         mode="latest" if rule.mode is JoinMode.LATEST and not is_whole else "zip",
         needs=tuple(dict.fromkeys(needed + together)) if is_whole else needed,
+        takes=() if item.route.waits else takes(arguments),
     )
 
 
@@ -113,7 +115,7 @@ def _gathered(item: ActiveCall, socket: str) -> Arrival:
     if found is None:
         raise Malformed(f"the message does not descend from {socket}, which this plug gathers")
     return Arrival(
-        slot=_slot(item, f"{item.message.plug}:{found.call_id}", str(found.index)),
+        slot=_slot(item, gather_key(item.message, found), str(found.index)),
         call=waiting(item.route, item.message, received_at=item.received_at),
         mode="gather",
         total=max(1, found.total),
@@ -132,17 +134,8 @@ def _slot(item: ActiveCall, key: str, argument: str) -> Slot:
 
 
 def _find(item: ActiveCall) -> Gather | None:
-    """Return the scatter that the inbound plug gathers; its socket may have been renamed since then.
-
-    Messages of earlier releases do not contain the ID of the generator. After a renaming, their scatter is
-    recognised only if there is no other.
-    """
-    name, generator = _gathers(item), item.route.generator
-    for gather in reversed(item.message.gathers):
-        if gather.socket == name or (generator and gather.generator == generator):
-            return gather
-    older = [gather for gather in item.message.gathers if not gather.generator]
-    return older[0] if generator and len(older) == 1 else None
+    """Return the scatter that the inbound plug gathers."""
+    return find_scatter(item.message, _gathers(item), item.route.generator)
 
 
 def _outer(item: ActiveCall) -> tuple[Gather, ...]:

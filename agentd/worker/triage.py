@@ -13,7 +13,7 @@ from agentd.worker.builtin_processors import call_extras
 from agentd.worker.cancellations import Cancellations
 from agentd.worker.identity import Identity
 from agentd.worker.joins import arrival, is_join
-from agentd.worker.routing import ABSENT, MAX_HOPS, Route
+from agentd.worker.routing import MAX_HOPS, Route
 from flowctl.broker.base import Broken, Delivery
 from flowctl.broker.replies import is_reply
 from flowctl.clock import Clock
@@ -23,6 +23,7 @@ from flowctl.model.ids import CallId, RunId, derived_id
 from flowctl.model.joining import Arrival
 from flowctl.model.messages import Failure, Message, Outgoing
 from flowctl.model.placement import Assignment
+from flowctl.model.plug_messages import ABSENT
 
 log = logging.getLogger(__name__)
 

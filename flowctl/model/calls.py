@@ -43,6 +43,12 @@ class Call(Struct, frozen=True):
     replays: str = ""
     """The call that this one repeated."""
 
+    @property
+    def is_unrun(self) -> bool:
+        """Whether it ended without a worker: its message expired, was purged, or lost its consumer."""
+        has_ended = self.status in (CallStatus.FAILED, CallStatus.CANCELLED)
+        return has_ended and not self.worker and self.started_at is None
+
 
 class Result(Struct, frozen=True, kw_only=True):
     """The result of a call."""

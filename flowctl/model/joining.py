@@ -53,6 +53,8 @@ class Arrival(Struct, frozen=True, kw_only=True):
     """`zip`, `latest` or `gather`."""
     needs: tuple[str, ...] = ()
     """zip, latest: the required arguments, in the order of the signature."""
+    takes: tuple[str, ...] = ()
+    """zip, latest: the arguments that the function accepts; empty for any. Values of others are not used."""
     total: int = 0
     """gather: the number of values."""
 

@@ -13,6 +13,8 @@ MOST_SENT = 16 * 1024 * 1024
 
 BROKER_REASONS = ("expired", "delivery_limit", "maxlen")
 """The reasons of dead letters that a broker makes: a `ttl`, and limits that a policy of RabbitMQ sets."""
+PURGED, REMOVED = "purged", "removed"
+"""Why a call is cancelled whose message a user removed, or whose socket or plug."""
 
 
 class Failure(Struct, frozen=True, kw_only=True):
@@ -20,7 +22,7 @@ class Failure(Struct, frozen=True, kw_only=True):
 
     type: str
     """The name of the exception, or one of `timeout`, `killed`, `memory`, `malformed`, `cancelled`,
-    `result`, `output`, `schema`."""
+    `result`, `output`, `schema`, `expired`, `purged`, `removed`."""
     message: str
     traceback: str = ""
     socket: str = ""

@@ -72,7 +72,7 @@ class AgentStatus(StrEnum):
 class CallStatus(StrEnum):
     """The state of a call."""
 
-    QUEUED = "queued"  # its message is queued; there is no record yet
+    QUEUED = "queued"  # its message is queued; it has a record only if it was sent again
     RECEIVED = "received"
     WAITING = "waiting"  # its value waits in an incomplete join
     RUNNING = "running"

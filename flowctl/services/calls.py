@@ -10,11 +10,13 @@ from datetime import timedelta
 
 from msgspec import Struct, structs
 
+from flowctl.clock import within
 from flowctl.errors import (
     CallFailed,
     InvalidInput,
     NotFound,
     Refused,
+    StateUnavailable,
 )
 from flowctl.model.access import Right
 from flowctl.model.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, CallFilter
@@ -38,6 +40,11 @@ BYTES = "application/octet-stream"
 QUEUED = "the call waits in its queue"
 UNHEARD = "nothing is on record: the call waits in its queue, or its record is gone"
 """The same for a call from elsewhere, which may have ended long ago or never existed."""
+_QUEUED_AGAIN = "the call was sent again and waits in its queue"
+WAITS_AGAIN = (_QUEUED_AGAIN, f"the call is {CallStatus.RETRYING}")
+"""The beginnings of the sentences about a recorded call whose message waits for a worker."""
+_KEY_CHECK = 2.0
+"""Seconds that a send with a key waits for the database."""
 
 
 class Payload(Struct, frozen=True, kw_only=True):
@@ -100,10 +107,47 @@ def send(
 
     Raises:
         PublishFailed: the queue refused some.
+        Refused: the key belongs to a cancelled call, so nothing would run.
     """
     made = messages(control, socket, payloads, key=key, ids=ids, run_id=run_id)
+    cancelled = reuse_key(control, socket, made)
+    if cancelled and (len(cancelled) == len(made) or made[0].together):
+        raise Refused(
+            f"nothing was sent: the key belongs to call {cancelled[0]}, which was cancelled",
+            remedy="send it with another key",
+        )
     publish(control, socket, made, delay=delay)
     return [message.id for message in made]
+
+
+def reuse_key(control: Control, socket: Socket, made: Sequence[Message]) -> list[CallId]:
+    """Prepare to send messages with a key; return those whose earlier calls a user has cancelled.
+
+    Earlier calls whose messages expired or were purged have never run, and are reopened.
+    """
+    ids = [message.id for message in made if message.keyed]
+    if not ids:
+        return []
+    control.may_write(Right.SEND, socket.network)
+    traffic = control.store.traffic
+    # Messages are accepted while the database is unavailable; workers check the key in any case.
+    with suppress(StateUnavailable), within(_KEY_CHECK):
+        ended = traffic.ended(ids)
+        keys = [key for message in made for key in (message.run_id, alone(message.id))]
+        dropped = traffic.are_dropped(keys, network=socket.network)
+        cancelled = {
+            message.id for message in made if dropped & {message.run_id, alone(message.id)}
+        }
+        unrun = {call.id for call in ended if call.is_unrun}
+        if again := sorted(unrun - cancelled):
+            traffic.restore(again, sent_at=made[0].sent_at)
+        ran = {call.id: call.status for call in ended if not call.is_unrun}
+        return [
+            id_
+            for id_ in ids
+            if (ran[id_] is CallStatus.CANCELLED if id_ in ran else id_ in cancelled)
+        ]
+    return []
 
 
 def messages(
@@ -179,6 +223,8 @@ def _sentence(known: Sequence[Call]) -> str:
     if not known:
         return QUEUED
     call = known[-1]
+    if call.status is CallStatus.QUEUED:
+        return _QUEUED_AGAIN
     if call.status is CallStatus.JOINED:
         return "its value was used by a call of another run"
     if call.status is CallStatus.WAITING and call.started_at is not None:

@@ -33,7 +33,7 @@ def letters_to_send(
     while True:
         letters = read(size)
         chosen = [letter for letter in letters if not ids or letter.id in ids]
-        cancelled = _cancelled(control, network, chosen)
+        cancelled = cancelled_ids(control, network, chosen)
         found = [letter for letter in chosen if letter.id not in cancelled]
         if not size or len(found) >= limit or len(letters) < size:
             break
@@ -58,14 +58,14 @@ def left_out(control: Control, queue: str, target: str = "", ids: Sequence[str] 
     with suppress(NotFound):  # nothing was ever in the queue
         letters = list(chain.from_iterable(control.broker.browse(queue)))
     chosen = [letter for letter in letters if not ids or letter.id.startswith(tuple(ids))]
-    cancelled = sorted(_cancelled(control, (target or queue).partition(".")[0], chosen))
+    cancelled = sorted(cancelled_ids(control, (target or queue).partition(".")[0], chosen))
     if not cancelled:
         return ""
     what = f"{plural(len(cancelled), 'dead letter')} left out: cancelled, or of a cancelled run"
     return f"{what}; `flowctl replay {cancelled[0]}` runs such a call again"
 
 
-def _cancelled(control: Control, network: str, messages: Sequence[Message]) -> set[str]:
+def cancelled_ids(control: Control, network: str, messages: Sequence[Message]) -> set[str]:
     """Return the IDs of the messages that workers of a network would drop."""
     keys = {message.id: _keys(message) for message in messages}
     every = sorted(set().union(*keys.values()))

@@ -12,6 +12,7 @@ from flowctl.model.calls import Answer, Call
 from flowctl.model.embedding import EntrySocket, owner
 from flowctl.model.flow import NetworkSpec, Processor, Socket
 from flowctl.model.ids import CallId
+from flowctl.model.plug_messages import SKIPPED
 from flowctl.model.states import CallStatus
 from flowctl.recipe import embedding
 from flowctl.services import renames
@@ -19,8 +20,6 @@ from flowctl.services.control import Control
 
 _FAILED = (CallStatus.FAILED, CallStatus.CANCELLED)
 _MOST_FAILURES = 100
-_SKIPPED = "skipped"
-"""The type of failure of positions without a value, which a gather leaves out."""
 
 
 def entry(control: Control, network: str, name: str) -> Socket | None:
@@ -95,7 +94,7 @@ def outcome(control: Control, socket: EntrySocket, ids: Sequence[CallId]) -> Ans
         return outcome(control, structs.replace(socket, exits=exits), ids)
     wanted = CallFilter(run_id=run_id, status=_FAILED, limit=_MOST_FAILURES, ascending=True)
     for call in traffic.calls(wanted)[0]:
-        if call.failure is None or call.failure.type != _SKIPPED:
+        if call.failure is None or call.failure.type != SKIPPED.type:
             return Answer(id=call.id, socket=call.socket, status=call.status, failure=call.failure)
     if count.waiting:
         return None

@@ -10,6 +10,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
+from functools import cached_property
 from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
 
@@ -24,12 +25,12 @@ from flowctl.model.canvas import Node
 from flowctl.model.embedding import EntrySocket
 from flowctl.model.flow import Socket
 from flowctl.model.ids import CallId
-from flowctl.model.messages import Failure, Message
-from flowctl.model.states import CallStatus
+from flowctl.model.messages import Message
 from flowctl.model.timing import CallTimes
 from flowctl.services import calls, canvases, health, publishing, waiting
 from flowctl.services.calls import Payload
 from flowctl.services.control import Control
+from flowctl.services.missing_calls import MissingCall
 from flowctl.services.outcomes import on_record
 
 if TYPE_CHECKING:
@@ -41,8 +42,6 @@ OFTEN = (waiting.SHORTEST, waiting.LONGEST)
 _GROWTH = 1.5
 _SHORT_CALL = 0.01
 """Seconds for which a reply is awaited before the confirm of the call; a refusal is noticed after them."""
-_GRACE = 5.0
-"""Seconds after which all started calls of a cancelled run are recorded."""
 RECEIVED = "a worker received the call and has not finished it"
 
 
@@ -93,19 +92,16 @@ class PendingCall:
             ended, self.state = calls.progress(control, self.ids)
             if ended is not None:
                 self.answer = on_record(control, ended)
-            elif self._is_dropped(control):
-                self.answer = self._dropped()
+            elif self.state == calls.QUEUED:
+                self.answer = self._missing.outcome(control)
+            elif self.state.startswith(calls.WAITS_AGAIN):
+                self.answer = self._missing.cancelled(control)
         return self.answer
 
-    def _is_dropped(self, control: Control) -> bool:
-        """Return whether the calls were cancelled in their queue."""
-        return self.state == calls.QUEUED and calls.is_dropped(control, self.ids, grace=_GRACE)
-
-    def _dropped(self) -> Answer:
-        name = self._socket.name if self._socket else "the call"
-        failure = Failure(type="cancelled", message="a user cancelled it while it was queued")
-        status = CallStatus.CANCELLED
-        return Answer(id=self.ids[-1], socket=name, status=status, failure=failure)
+    @cached_property
+    def _missing(self) -> MissingCall:
+        socket = self._socket
+        return MissingCall(self.ids, socket.name, socket.queue) if socket else MissingCall(self.ids)
 
     def describe(self, control: Control) -> str:
         """Return the state of the calls at the last poll, and why they are not executed, if known."""
@@ -193,8 +189,8 @@ class PendingNetwork(PendingCall):
                 ended, self.state = calls.progress(control, self.ids)
                 if ended is not None:
                     self.state = f"nothing has left the network; see flowctl trace {ended.id}"
-                if self._is_dropped(control):
-                    self.answer = self._dropped()
+                if self.state == calls.QUEUED:
+                    self.answer = self._missing.outcome(control)
         return self.answer
 
 
@@ -270,6 +266,7 @@ class Requester(ProcessBound):
         messages = calls.messages(
             self._control, socket, payloads, key=key, ids=ids, reply_to=self._listen()
         )
+        calls.reuse_key(self._control, socket, messages)
         pending = PendingCall(
             [message.id for message in messages], expects_reply=True, socket=socket
         )

@@ -31,9 +31,7 @@ class RecordedCall(PendingCall):
                 call = calls.find(control, self.ids[0])
             except NotFound:
                 # Do not read the record again before its socket is known: it may appear now.
-                self.state = calls.QUEUED
-                if self._is_dropped(control):
-                    self.answer = self._dropped()
+                self.state, self.answer = calls.QUEUED, self._missing.outcome(control)
                 return self.answer
             self._network, self._is_found = _entered(control, call), True
             if self._network is None and calls.is_outcome(call):

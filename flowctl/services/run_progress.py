@@ -2,21 +2,26 @@
 
 A queued call has no record, but the record of its parent counts it as an output. So a run goes on while
 it has more outputs than calls that resulted from them, unless it was cancelled, or the missing messages
-were purged, have expired, or go to a processor that does not record them.
+were lost or go to a processor that does not record them.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
+from flowctl.errors import NotFound, Refused
 from flowctl.formatting import plural
 from flowctl.model.calls import Call
 from flowctl.model.canvas import COMPLETE
 from flowctl.model.flow import Plug, Track
+from flowctl.model.ids import CallId
+from flowctl.model.messages import Failure
 from flowctl.model.naming import socket_queue, target_place
+from flowctl.model.plug_messages import SKIPPED
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services import calls, queued, renames
 from flowctl.services.control import Control
+from flowctl.services.missing_calls import MissingCall
 from flowctl.services.waiting import ConditionState
 
 
@@ -29,6 +34,7 @@ class RunProgress:
     def __init__(self, control: Control, name: str, *, waits_for_joins: bool = True) -> None:
         self._waits_for_joins = waits_for_joins
         self._control, self._name = control, name
+        self._missing = MissingCall([CallId(name)])
         self._recorded = 0
         self._active_at = 0.0
         """When a call was last seen to run, to be queued, or to get its record."""
@@ -37,10 +43,14 @@ class RunProgress:
         """Return whether all calls of the run have ended, and no further one will be recorded.
 
         Raises:
-            NotFound: no call of the run is recorded.
+            NotFound: no call of the run is recorded yet.
+            Refused: none is queued either.
         """
         control, now = self._control, self._control.clock.monotonic()
-        found = calls.run(control, self._name)
+        try:
+            found = calls.run(control, self._name)
+        except NotFound as unrecorded:
+            return self._without_record(unrecorded)
         if unfinished := sum(map(self._is_unfinished, found)):
             self._active_at = now
             return ConditionState(False, f"{unfinished} of {len(found)} calls not finished")
@@ -51,7 +61,22 @@ class RunProgress:
                 self._recorded, self._active_at = len(found), control.clock.monotonic()
             if now - self._active_at < queued.RECORDED_WITHIN:
                 return ConditionState(False, f"{plural(missing, 'call')} not started")
-        return ConditionState(True, f"run {self._name} is done")
+        unrun = (call.failure for call in found if call.is_unrun)
+        return self._done(next((why for why in unrun if why and why.type != SKIPPED.type), None))
+
+    def _without_record(self, unrecorded: NotFound) -> ConditionState:
+        """Return the end of a run whose first call will never be recorded; raise while it may be."""
+        try:
+            answer = self._missing.outcome(self._control)
+        except NotFound as error:
+            raise Refused(error.message, remedy=error.remedy) from error
+        if answer is None:
+            raise unrecorded
+        return self._done(answer.failure)
+
+    def _done(self, failure: Failure | None) -> ConditionState:
+        reason = f"; a call did not run: {failure.type}: {failure.message}" if failure else ""
+        return ConditionState(True, f"run {self._name} is done{reason}")
 
     def _is_unfinished(self, call: Call) -> bool:
         if call.status is CallStatus.WAITING and call.started_at is None:

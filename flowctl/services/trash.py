@@ -46,7 +46,9 @@ def throw(
     else:
         count = queue_contents.move(control, queue, target, ids=ids)
     reach("trash.moved")
-    if not count:
+    if count:
+        queue_contents.end_trashed(control, target)
+    else:
         _forget(control, target)
     said = f"{plural(count, 'message')} moved to the trash"
     control.store.journal.settle(number, said, final=not count)

@@ -22,11 +22,18 @@ from flowctl.state.database import Repository, reading, snapshot, writing
 from flowctl.state.fields import moment
 from flowctl.state.rows import count, delete, load, select, within
 from flowctl.state.tables import columns
-from flowctl.state.traffic_tables import CallRow, CancelRow, EventRow, FiringRow, ResultRow, SlotRow
+from flowctl.state.traffic_tables import (
+    CallRow,
+    CancelRow,
+    EventRow,
+    FiringRow,
+    ResultRow,
+    SlotRow,
+)
 
 _LISTED = tuple(name for name in Call.__struct_fields__ if name != "output")
 _AT_REST = [*sorted(TERMINAL), CallStatus.WAITING]
-_AT_WORK = [CallStatus.RECEIVED, CallStatus.RUNNING, CallStatus.RETRYING]
+_AT_WORK = [CallStatus.QUEUED, CallStatus.RECEIVED, CallStatus.RUNNING, CallStatus.RETRYING]
 _NEVER = 2**62
 """Greater than every timestamp."""
 _CHUNK = 500
@@ -274,6 +281,14 @@ class Calls(Repository):
     def outcomes(self, ids: Sequence[str]) -> list[tuple[Call, Result | None]]:
         """Return those of these calls that have ended, with their results; unordered."""
         return self._with_results(CallRow.id.in_(list(ids)), CallRow.status.in_(sorted(TERMINAL)))
+
+    @reading
+    def ended(self, ids: Sequence[str]) -> list[Call]:
+        """Return those of these calls that have ended, without their results; unordered."""
+        has_ended = CallRow.status.in_(sorted(TERMINAL))
+        return [
+            call for some in chunks(ids) for call in self._listed(CallRow.id.in_(some), has_ended)
+        ]
 
     def _with_results(self, *where: Any) -> list[tuple[Call, Result | None]]:
         """Return calls with their results, oldest first."""

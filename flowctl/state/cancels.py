@@ -29,9 +29,16 @@ from flowctl.state.joins import lock_places
 from flowctl.state.outbox import put
 from flowctl.state.rows import bump_revision, delete, exactly, select, update, write_events
 from flowctl.state.tables import NetworkRow
-from flowctl.state.traffic_tables import CallRow, CancelRow, DroppedRow, GatheringRow, SlotRow
+from flowctl.state.traffic_tables import (
+    IS_UNRUN,
+    CallRow,
+    CancelRow,
+    DroppedRow,
+    GatheringRow,
+    SlotRow,
+)
 
-_UNDER_WAY = (CallStatus.RECEIVED, CallStatus.RETRYING, CallStatus.RUNNING)
+_UNDER_WAY = (CallStatus.QUEUED, CallStatus.RECEIVED, CallStatus.RETRYING, CallStatus.RUNNING)
 
 
 class Cancels(Repository):
@@ -46,7 +53,9 @@ class Cancels(Repository):
         """
         bump_revision(self.database)
         now = self.database.clock.now()
-        rows = select(self.database, [CallRow.status], CallRow.id == call_id)
+        # A purged message may be restored.
+        may_not_return = ~(SQL(IS_UNRUN) & (CallRow.status == CallStatus.CANCELLED))
+        rows = select(self.database, [CallRow.status], CallRow.id == call_id, may_not_return)
         status = next((status for (status,) in rows), CallStatus.RECEIVED)
         if status not in _UNDER_WAY:
             raise Refused(

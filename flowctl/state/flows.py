@@ -28,6 +28,7 @@ from flowctl.recipe.diff import Changes, diff
 from flowctl.state import embedded_networks, flow_queries, network_links
 from flowctl.state.apply_changes import carry_out, request_processor, write_comments
 from flowctl.state.bulk_sql import chunks
+from flowctl.state.changed_plugs import update_waiting_calls
 from flowctl.state.database import Repository, reading, snapshot, writing
 from flowctl.state.removal import delete_network, remove_if_idle
 from flowctl.state.rows import (
@@ -142,6 +143,7 @@ class Flows(Repository):
         changes = embedded_networks.with_copies(self.database, changes)
         for change in changes.changes:
             carry_out(self.database, changes.network, change)
+        update_waiting_calls(self.database, changes)
         network_links.check_links(self.database, changes)
         bump_revision(self.database, changes.network)
         embedded_networks.update_copies(self.database, changes)

@@ -9,8 +9,11 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
+from msgspec import structs
+
 from flowctl.model.ids import CallId
 from flowctl.model.joining import Arrival
+from flowctl.model.plug_messages import substitute_id
 from flowctl.state.bulk_sql import delete_rows, insert_rows, look_up
 from flowctl.state.database import Database
 from flowctl.state.fields import micros
@@ -25,6 +28,7 @@ _FIRE = (
     "INSERT INTO firing (call_id, position, socket, key, argument, message, content_type)"
     " SELECT {}, CAST(argument AS BIGINT), socket, key, argument, message, content_type "
 )
+_RECORDED = "SELECT id FROM call WHERE id = {0}"
 _ARRIVED = "SELECT socket, key, arrived FROM gathering WHERE socket = {0} AND key = {1}"
 
 
@@ -55,6 +59,17 @@ def join(database: Database, fresh: Mapping[CallId, Arrival]) -> dict[CallId, li
     delete_rows(database, "gathering", _KEY, list(before))
     insert_rows(database, "gathering", (*_KEY, "arrived"), open_)
     return fired
+
+
+def separate_late(database: Database, fresh: Mapping[CallId, Arrival]) -> dict[CallId, Arrival]:
+    """Give each value a separate list if its gather has continued without it, and it was restored or retried."""
+    originals = {substitute_id(id_): id_ for id_ in fresh}
+    found = dict(fresh)
+    for (other,) in look_up(database, _RECORDED, [(id_,) for id_ in originals]):
+        late = fresh[originals[other]]
+        slot = structs.replace(late.slot, key=f"{late.slot.key}/{late.call.id}", argument="0")
+        found[late.call.id] = structs.replace(late, slot=slot, total=1)
+    return found
 
 
 def _stored(database: Database, place: Place) -> list[Held]:

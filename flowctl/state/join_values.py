@@ -20,7 +20,7 @@ from flowctl.state.database import Database
 from flowctl.state.fields import micros
 from flowctl.state.rows import insert_many, select
 from flowctl.state.tables import columns
-from flowctl.state.traffic_tables import FiringRow, SlotRow
+from flowctl.state.traffic_tables import IS_UNRUN, FiringRow, SlotRow
 
 Held = tuple[str, Slot]
 """A value, and the call that contributed it."""
@@ -31,7 +31,7 @@ _FIRED = (
 )
 _WAITING = "SELECT call_id FROM slot WHERE call_id = {0}"
 _OVER = ", ".join(f"'{status}'" for status in sorted(TERMINAL))
-_ENDED = f"SELECT id FROM call WHERE id = {{0}} AND status IN ({_OVER})"
+_ENDED = f"SELECT id FROM call WHERE id = {{0}} AND status IN ({_OVER}) AND NOT {IS_UNRUN}"
 CLOSE = (
     f"UPDATE call SET status = '{CallStatus.JOINED}', finished_at = {{}}"
     f" WHERE status = '{CallStatus.WAITING}' AND id IN"

@@ -60,7 +60,11 @@ class Joins(Repository):
         gathered = {id_: arrival for id_, arrival in fresh.items() if arrival.mode == "gather"}
         others = {id_: arrival for id_, arrival in fresh.items() if id_ not in gathered}
         fired = _join(self.database, others) if others else {}
-        fired |= gathers.join(self.database, gathered) if gathered else {}
+        fired |= (
+            gathers.join(self.database, gathers.separate_late(self.database, gathered))
+            if gathered
+            else {}
+        )
         return known | {id_: [slot for _, slot in used] or None for id_, used in fired.items()}
 
 
@@ -99,7 +103,10 @@ def _complete(arrival: Arrival, waiting: Queues, spent: set[str]) -> list[Held]:
     if not all(queues.get(name) for name in arrival.needs):
         return []
     others = sorted(name for name in queues if queues[name] and name not in arrival.needs)
-    names = (*arrival.needs, *others)
+    names = (
+        *arrival.needs,
+        *(name for name in others if name in arrival.takes or not arrival.takes),
+    )
     if replaces:
         return [queues[name][0] for name in names]
     used = [queues[name].popleft() for name in names]

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
+from flowctl.model.messages import REMOVED, Failure
 from flowctl.model.states import ALIVE, CallStatus, Desired
 from flowctl.state.database import Database
 from flowctl.state.locks import remove_lock
@@ -37,6 +38,7 @@ from flowctl.state.traffic_tables import (
     SlotRow,
 )
 
+_NO_SOCKET = Failure(type=REMOVED, message="its socket was removed")
 _IN_NETWORK: tuple[Any, ...] = (
     ProcessorRow,
     TaskRow,
@@ -61,7 +63,8 @@ def forget_sockets(database: Database, network: str, names: Iterable[str]) -> No
             ],
             status=CallStatus.CANCELLED,
             finished_at=database.clock.now(),
-            error="its socket was removed",
+            failure=_NO_SOCKET,
+            error=f"{_NO_SOCKET.type}: {_NO_SOCKET.message}",
         )
         for table in (SlotRow, GatheringRow, FiringRow, FireRow):
             delete(database, table, table.socket == full)

@@ -8,11 +8,11 @@ import pytest
 
 from agentd.worker.active_call import ActiveCall
 from agentd.worker.joins import arrival, complete, is_join
-from agentd.worker.routing import ABSENT
 from flowctl.errors import Malformed
 from flowctl.model.flow import Argument, Join, JoinMode
 from flowctl.model.joining import Slot, needs
 from flowctl.model.messages import Gather
+from flowctl.model.plug_messages import ABSENT
 from tests.flows import item, message, plug, route
 
 LEFT = plug("a.x", "add.pair", argument="left")

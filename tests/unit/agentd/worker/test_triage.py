@@ -4,7 +4,7 @@ import msgspec
 
 from agentd.worker.cancellations import Cancellations
 from agentd.worker.identity import Identity
-from agentd.worker.routing import ABSENT, MAX_HOPS
+from agentd.worker.routing import MAX_HOPS
 from agentd.worker.triage import Triage
 from flowctl.broker.base import Broken
 from flowctl.broker.properties import from_properties, to_properties
@@ -15,6 +15,7 @@ from flowctl.model.fleet import Deployment
 from flowctl.model.ids import alone
 from flowctl.model.messages import Outgoing
 from flowctl.model.placement import Assignment
+from flowctl.model.plug_messages import ABSENT
 from flowctl.model.states import CallStatus, DeploymentStatus, Desired
 from tests.flows import NET, RECORD, delivery, item, plug, processor, route, socket
 

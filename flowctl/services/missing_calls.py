@@ -1,0 +1,95 @@
+"""Finds out that a call which has no record will never get one."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+from flowctl.errors import NotFound, Unavailable
+from flowctl.model.calls import Answer
+from flowctl.model.ids import CallId, is_id
+from flowctl.model.messages import Failure
+from flowctl.model.states import AgentStatus, CallStatus, WorkerStatus
+from flowctl.services import calls, queued, queues
+from flowctl.services.control import Control
+
+CANCELLED_WITHIN = 5.0
+"""Seconds after which all started calls of a cancelled run are recorded."""
+SEARCH_INTERVAL = 10.0
+"""Seconds before the first search for the message of a call, and between searches."""
+_CANCELLED = Failure(type="cancelled", message="a user cancelled it while it was queued")
+
+
+class MissingCall:
+    """Follows calls with one outcome while none of them has a record."""
+
+    def __init__(self, ids: Sequence[CallId], socket: str = "", queue: str = "") -> None:
+        self._ids, self._socket, self._queue = ids, socket or "the call", queue
+        self._search_at: float | None = None
+        self._was_missing = False
+
+    def cancelled(self, control: Control, grace: float = CANCELLED_WITHIN) -> Answer | None:
+        """Return the outcome if the calls were cancelled at least `grace` seconds ago."""
+        if not calls.is_dropped(control, self._ids, grace=grace):
+            return None
+        return Answer(
+            id=self._ids[-1], socket=self._socket, status=CallStatus.CANCELLED, failure=_CANCELLED
+        )
+
+    def outcome(self, control: Control) -> Answer | None:
+        """Return the outcome if the calls were cancelled in their queue, or are in the trash.
+
+        Raises:
+            NotFound: two searches in a row found neither a record nor a message.
+        """
+        if answer := self.cancelled(control):
+            return answer
+        now = control.clock.monotonic()
+        if self._search_at is None:
+            self._search_at = now + SEARCH_INTERVAL
+        if now < self._search_at or not is_id(self._ids[-1]):
+            return None
+        was_missing, self._was_missing = self._was_missing, False
+        try:
+            with suppress(Unavailable):
+                return self._search(control, was_missing=was_missing)
+            return None
+        finally:
+            self._search_at = control.clock.monotonic() + SEARCH_INTERVAL
+
+    def _search(self, control: Control, *, was_missing: bool) -> Answer | None:
+        if not self._is_searchable(control):
+            return None
+        try:
+            call = queued.find(control, self._ids[-1]).call
+        except NotFound as error:
+            self._was_missing = error.remedy != queued.UNSEARCHED
+            if not (was_missing and self._was_missing):
+                return None
+            raise NotFound(
+                "call",
+                self._ids[-1],
+                message=f"call {self._ids[-1]} is neither queued nor on record, so no result will come",
+                remedy="its record was deleted or never kept (`track`), or the broker dropped it: flowctl doctor",
+            ) from error
+        if not call.is_unrun:
+            return None
+        return Answer(id=call.id, socket=call.socket, status=call.status, failure=call.failure)
+
+    def _is_searchable(self, control: Control) -> bool:
+        """Return whether a search is cheap, and would not miss a message that a worker holds."""
+        if self._queue or not control.settings.broker.startswith("embedded:"):
+            names = (
+                [self._queue]
+                if self._queue
+                else [row.name for row in queues.rows_of(control) if row.role != "dead"]
+            )
+            if queues.waiting(control, names):
+                return False
+        fleet = control.store.fleet
+        silent = {agent.name for agent in fleet.agents() if agent.status is AgentStatus.SUSPECT}
+        return not any(
+            worker.agent in silent
+            or worker.status in (WorkerStatus.STARTING, WorkerStatus.UNREACHABLE)
+            for worker in fleet.workers()
+        )

@@ -1,0 +1,299 @@
+"""A message that ends without a worker ends its call, and whatever waits for it learns the reason."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+from msgspec import structs
+
+from flowctl.errors import NotFound, Refused
+from flowctl.model.access import Role
+from flowctl.model.calls import Call
+from flowctl.model.canvas import Parallel, Pipeline, Step
+from flowctl.model.flow import NetworkSpec, PlugKind, PlugSpec, Socket, Track
+from flowctl.model.ids import CallId, new_id
+from flowctl.model.joining import Arrival, Slot
+from flowctl.model.messages import Gather, Message, Outgoing
+from flowctl.model.plug_messages import ABSENT, gather_key
+from flowctl.model.states import CallStatus
+from flowctl.services import (
+    calls,
+    cancellations,
+    canvases,
+    missing_calls,
+    queue_contents,
+    queues,
+    undo,
+)
+from flowctl.services.control import Control, open_control
+from flowctl.services.replies import PendingCall, Requester
+from flowctl.services.results import RecordedCall
+from flowctl.services.run_progress import RunProgress
+from flowctl.settings import load
+from flowctl.state.store import Store
+from schedulerd import unrun_calls
+from schedulerd.flow_cache import FlowCache
+from tests import stores
+from tests.accounts import Team
+from tests.servers.postgres import PostgresServer
+from tests.stores import apply, processor
+
+SCATTER = PlugSpec(source="a.split", target="b.work")
+GATHER = PlugSpec(source="b.work", target="a.collect", gather="a.split")
+ERRORS = PlugSpec(source="b.work", target="a.report", kind=PlugKind.ERROR)
+WORK, SCATTERED, GATHERED = "n.b.work", "n.a.split-b.work", "n.b.work-a.collect"
+ONE = [calls.json_payload("1")]
+
+
+def network(*plugs: PlugSpec, ttl: float = 0.0, **fields: Any) -> NetworkSpec:
+    worker = processor("b", "work", **fields)
+    (work,) = worker.sockets
+    work = structs.replace(work, queue=structs.replace(work.queue, ttl=ttl))
+    processors = (
+        processor("a", "collect", "report", "split"),
+        structs.replace(worker, sockets=(work,)),
+    )
+    return NetworkSpec(name="n", processors=processors, plugs=plugs)
+
+
+@pytest.fixture
+def control(store: Store, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Control]:
+    monkeypatch.setattr(unrun_calls, "UNCHANGED_FOR", 0.0)
+    monkeypatch.setattr(unrun_calls, "_REST_FACTOR", 0)
+    monkeypatch.setattr(missing_calls, "SEARCH_INTERVAL", 0.0)
+    settings = load({"FLOWCTL_HOME": str(tmp_path)})
+    settings.paths.make()
+    with open_control(settings, name="test") as opened:
+        yield replace(opened, store=store).acting("cli", "flowctl test")
+
+
+def set_up(control: Control, spec: NetworkSpec) -> Socket:
+    apply(control.store, spec)
+    queues.ensure(control, queues.modelled(control))
+    return control.store.flows.socket("b.work", "n")
+
+
+def scheduler(control: Control) -> unrun_calls.UnrunCalls:
+    return unrun_calls.UnrunCalls(control, FlowCache(control))
+
+
+def end_of(control: Control, call_id: str) -> tuple[str, str]:
+    call = calls.find(control, call_id)
+    return call.status, call.failure.type if call.failure else ""
+
+
+def value(index: int, plug: str) -> Message:
+    return stores.message(
+        f"v{index}", plug=plug, parent="s", gathers=(Gather("a.split", "s", index, 2),)
+    )
+
+
+def expire(control: Control, queue: str, message: Message) -> None:
+    """Add a dead letter as both brokers make it."""
+    letter = structs.replace(message, reason="expired", origin=queue)
+    control.broker.publish([Outgoing(queue=f"{WORK}.dead", message=letter)])
+
+
+def arrive(control: Control, message: Message) -> list[Slot] | None:
+    """Store a value of the gather as its worker does."""
+    (scatter,) = message.gathers
+    slot = Slot(
+        socket="n.a.collect",
+        key=gather_key(message, scatter),
+        argument=str(scatter.index),
+        message=message,
+    )
+    call = stores.call(message.id, network="n", socket="a.collect", plug=message.plug)
+    return control.store.traffic.arrive([Arrival(slot=slot, call=call, mode="gather", total=2)])[
+        message.id
+    ]
+
+
+def test_an_expired_message_fails_once_and_again_after_a_retry(control: Control) -> None:
+    socket = set_up(control, network(ERRORS, ttl=0.01))
+    pending, leader = Requester(control).send(socket, ONE), scheduler(control)
+
+    def wait_for_expiry() -> None:
+        stop = control.clock.monotonic() + 60
+        while not leader.run():
+            assert control.clock.monotonic() < stop
+
+    wait_for_expiry()
+    failure = pending.wait(control, 60).failure
+    assert failure is not None
+    assert (failure.type, failure.input) == ("expired", 1)
+    assert RunProgress(control, pending.ids[0]).check().sentence == "1 call not started"
+    scheduler(control).run()
+    assert len(queues.peek(control, "n.b.work-error-a.report")) == 1
+
+    queues.retry(control, f"{WORK}.dead", [])
+    assert end_of(control, pending.ids[0]) == ("queued", "")
+    wait_for_expiry()
+    assert end_of(control, pending.ids[0]) == ("failed", "expired")
+
+
+def test_a_gather_continues_without_an_expired_value(control: Control) -> None:
+    set_up(control, network(SCATTER, GATHER, ttl=60))
+    expire(control, SCATTERED, value(1, "a.split-b.work"))
+    scheduler(control).run()
+    (absence,) = queues.peek(control, GATHERED)
+    assert (absence.content_type, absence.gathers[0].index) == (ABSENT, 1)
+
+
+def test_a_gather_continues_without_a_purged_value_which_runs_alone_when_restored(
+    control: Control,
+) -> None:
+    set_up(control, network(SCATTER, GATHER))
+    assert arrive(control, value(0, "b.work-a.collect")) is None
+    control.broker.publish([Outgoing(queue=GATHERED, message=value(1, "b.work-a.collect"))])
+    queues.purge(control, GATHERED)
+    (last,) = queues.peek(control, GATHERED)
+    assert [slot.content_type for slot in arrive(control, last) or ()] == [
+        "application/json",
+        ABSENT,
+    ]
+
+    undo.undo(control)
+    restored = queues.peek(control, GATHERED)[-1]
+    assert [slot.message.id for slot in arrive(control, restored) or ()] == ["v1"]
+
+
+@pytest.mark.parametrize("for_good", [False, True])
+@pytest.mark.parametrize("delay", [0.0, 3600.0])
+def test_a_removed_message_is_cancelled(control: Control, for_good: bool, delay: float) -> None:
+    first, second = calls.send(control, set_up(control, network()), ONE * 2, delay=delay)
+    queues.remove(control, WORK, [second], for_good=for_good)
+    assert end_of(control, second) == ("cancelled", "purged")
+    assert RecordedCall(first).poll(control) is None
+    queues.purge(control, WORK, for_good=for_good)
+    assert RecordedCall(first).wait(control, 60).status is CallStatus.CANCELLED
+    assert f"purged: a user removed it from {WORK}" in RunProgress(control, first).check().sentence
+
+
+def test_undo_of_a_purge_reopens_the_call_and_its_canvas(control: Control) -> None:
+    set_up(control, network())
+    (canvas,) = canvases.send(control, Pipeline(steps=(Step(socket="b.work"),)), ONE)
+    (step,) = queues.peek(control, WORK)
+    queues.purge(control, WORK)
+    assert end_of(control, canvas) == ("failed", "purged")
+    (entry,) = undo.undo(control)
+    assert undo.effect(control, entry) == f"1 message back to {WORK}"
+    assert (end_of(control, step.id), end_of(control, canvas)) == (("queued", ""), ("waiting", ""))
+
+
+def test_a_message_that_returns_unnoticed_runs(control: Control) -> None:
+    (call_id,) = calls.send(control, set_up(control, network()), ONE)
+    queues.purge(control, WORK)
+    assert control.store.traffic.finished([call_id]) == {}
+    assert control.store.traffic.commit([stores.finished(call_id)]) == {call_id}
+    assert end_of(control, call_id) == ("finished", "")
+
+
+def test_a_purged_duplicate_changes_nothing(control: Control) -> None:
+    (call_id,) = calls.send(control, set_up(control, network()), ONE)
+    control.store.traffic.commit([stores.finished(call_id)])
+    queues.purge(control, WORK)
+    assert end_of(control, call_id) == ("finished", "")
+
+
+def test_calls_end_with_their_socket_and_return_with_it(control: Control) -> None:
+    (call_id,) = calls.send(control, set_up(control, network(SCATTER, GATHER)), ONE)
+    arrive(control, value(0, "b.work-a.collect"))
+    apply(control.store, NetworkSpec(name="n", processors=network().processors[:1]))
+    scheduler(control).run()
+    assert end_of(control, call_id) == end_of(control, "v0") == ("cancelled", "removed")
+    apply(control.store, network(SCATTER, GATHER))
+    assert (end_of(control, call_id), end_of(control, "v0")) == (("queued", ""), ("waiting", ""))
+
+
+def test_waiting_ends_when_nothing_is_queued_or_on_record(control: Control) -> None:
+    (call_id,) = calls.send(control, set_up(control, network(track=Track.NONE)), ONE)
+    pending, run = PendingCall([call_id]), RunProgress(control, new_id())
+    assert [pending.poll(control) for _ in range(3)] == [None] * 3
+    control.broker.purge(WORK)
+    with pytest.raises(NotFound, match="neither queued nor on record"):
+        pending.wait(control, 60)
+    with pytest.raises(NotFound):
+        run.check()
+    with pytest.raises(Refused, match="no result will come"):
+        run.check()
+
+
+def test_a_key_is_refused_after_a_cancellation_and_free_after_a_purge(control: Control) -> None:
+    socket = set_up(control, network())
+    (purged,) = calls.send(control, socket, ONE, key="purged")
+    queues.purge(control, WORK)
+    assert calls.send(control, socket, ONE, key="purged") == [purged]
+    assert end_of(control, purged) == ("queued", "")
+    (cancelled,) = calls.send(control, socket, ONE, key="cancelled", delay=3600)
+    cancellations.cancel(control, cancelled)
+    with pytest.raises(Refused, match=f"the key belongs to call {cancelled}, which was cancelled"):
+        calls.send(control, socket, ONE, key="cancelled")
+
+
+def test_waiting_values_follow_their_plug_and_others_are_not_used(store: Store) -> None:
+    def fill(argument: str) -> None:
+        apply(store, network(PlugSpec(source="a.split", target="b.work", argument=argument)))
+
+    def bring(argument: str, plug: str) -> list[Slot] | None:
+        call: Call = stores.call(argument, network="n", socket="b.work", plug=plug)
+        slot = Slot(socket=WORK, key="", argument=argument, message=stores.message(argument))
+        names = ("price", "weight")
+        return store.traffic.arrive(
+            [Arrival(slot=slot, call=call, mode="zip", needs=names, takes=names)]
+        )[CallId(argument)]
+
+    fill("cost")
+    assert bring("cost", "a.split-b.work.cost") is bring("unknown", "") is None
+    fill("price")
+    used = bring("weight", "") or []
+    assert [(slot.argument, slot.message.id) for slot in used] == [
+        ("price", "cost"),
+        ("weight", "weight"),
+    ]
+
+
+@pytest.mark.postgres
+def test_accounts_have_the_rights_to_end_and_reopen_calls(
+    shared_postgres: PostgresServer, tmp_path: Path
+) -> None:
+    settings = load({"FLOWCTL_HOME": str(tmp_path)})
+    settings.paths.make()
+    with closing(Team(shared_postgres)) as team, open_control(settings, name="test") as opened:
+        owner = replace(opened, store=team.owner)
+        socket = set_up(owner, network(SCATTER, GATHER))
+        for role in (Role.SCHEDULER, Role.ADMIN, Role.DEVELOPER):
+            team.add(f"unrun_{role}", role)
+        for role in (Role.SCHEDULER, Role.ADMIN):
+            (canvas,) = canvases.send(
+                owner, Parallel(branches=(Step(socket="b.work"),), keep=True), ONE
+            )
+            (keyed,) = calls.send(owner, socket, ONE, key=role)
+            values = [
+                stores.message(
+                    f"{role}{n}", plug="b.work-a.collect", gathers=(Gather("a.split", role, n, 2),)
+                )
+                for n in (0, 1)
+            ]
+            arrive(owner, values[0])
+            owner.broker.publish([Outgoing(queue=GATHERED, message=values[1])])
+            with team.store(f"unrun_{role}") as store:
+                for queue in (WORK, GATHERED):
+                    queue_contents.purge(replace(opened, store=store), queue)
+            assert (end_of(owner, canvas), end_of(owner, values[0].id)) == (
+                ("finished", ""),
+                ("joined", ""),
+            )
+        arrive(owner, value(0, "b.work-a.collect"))
+        with team.store("unrun_developer") as store:
+            calls.send(replace(opened, store=store), socket, ONE, key=Role.ADMIN)
+            assert end_of(owner, keyed) == ("queued", "")
+            apply(store, network(structs.replace(SCATTER, argument="a")))
+            assert end_of(owner, "v0") == ("cancelled", "removed")
+            apply(store, network(structs.replace(SCATTER, argument="b"), GATHER))
+            assert end_of(owner, "v0") == ("waiting", "")
