@@ -136,7 +136,7 @@ class Cron:
         """Return the previous run of a schedule if it has not ended."""
         if name not in self._runs:
             last = self._control.store.scheduling.last_sent(name)
-            self._runs[name] = last and ScheduledRun(self._control, last)
+            self._runs[name] = ScheduledRun(self._control, last) if last else None
         if run := self._runs[name]:
             run.check(now)
         return run if run and not run.has_ended else None

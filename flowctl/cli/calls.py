@@ -21,6 +21,7 @@ from flowctl.cli.output import (
     show_document,
     show_items,
     show_lines,
+    show_object,
     show_rows,
 )
 from flowctl.cli.parameters import SocketName, Timeout, seconds
@@ -40,7 +41,7 @@ from flowctl.services.control import Control
 from flowctl.services.replies import PendingCall, Requester
 from flowctl.services.results import RecordedCall, recorded
 from flowctl.views.call_tables import body_value
-from flowctl.views.table import VERSION, builtin
+from flowctl.views.table import builtin
 from flowctl.views.traces import trace_document, trace_text
 
 call_app = command_app()
@@ -317,5 +318,5 @@ def trace(
     elif session.flags.output is OutputFormat.CSV:
         show_rows(trace_document(found)["calls"], session.flags)
     else:
-        document = {"version": VERSION, "kind": "trace", **trace_document(found, again)}
-        show_document(document, session.flags)
+        names = (f"call/{call.id}" for call in found)
+        show_object("trace", trace_document(found, again), session.flags, names)

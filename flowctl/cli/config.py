@@ -8,7 +8,6 @@ from typing import Any
 import typer
 
 import flowctl
-from flowctl.cli.flags import OutputFormat
 from flowctl.cli.lazy import command_app
 from flowctl.cli.output import emit, is_for_programs, show_object, show_table
 from flowctl.cli.session import Session, session_of
@@ -34,7 +33,12 @@ def view(ctx: typer.Context) -> None:
 @app.command(name="path", epilog="flowctl config path")
 def path(ctx: typer.Context) -> None:
     """Print the path of the configuration file."""
-    emit(f"{session_of(ctx).settings.paths.config}\n")
+    session = session_of(ctx)
+    file = str(session.settings.paths.config)
+    if is_for_programs(session.flags):
+        show_object("config", {"path": file}, session.flags, [file])
+    else:
+        emit(f"{file}\n")
 
 
 def _value(session: Session, name: str) -> str:
@@ -69,7 +73,9 @@ def _paths(paths: Any) -> dict[str, Any]:
 def version(ctx: typer.Context) -> None:
     """Print the version."""
     session = session_of(ctx)
-    if is_for_programs(session.flags) and session.flags.output is not OutputFormat.NAME:
-        show_object("version", {"flowctl": flowctl.__version__}, session.flags)
+    if is_for_programs(session.flags):
+        show_object(
+            "version", {"flowctl": flowctl.__version__}, session.flags, [flowctl.__version__]
+        )
     else:
         emit(f"flowctl {flowctl.__version__}\n")

@@ -11,7 +11,8 @@ import typer
 from flowctl import texts
 from flowctl.cli.completion import complete_context
 from flowctl.cli.lazy import command_app
-from flowctl.cli.output import say, show_sheet, show_table
+from flowctl.cli.output import say, show_done, show_sheet, show_table
+from flowctl.cli.parameters import NoPrompt
 from flowctl.cli.session import read_text, session_of
 from flowctl.contexts import DEFAULT, Context
 from flowctl.errors import InvalidInput
@@ -92,7 +93,7 @@ def use(ctx: typer.Context, name: Name) -> None:
     """Set the default context; --context and FLOWCTL_CONTEXT override it."""
     session = session_of(ctx)
     contexts.use(session.settings, name)
-    say(session.flags, f"switched to context {name}")
+    show_done(session.flags, "context", name, f"switched to context {name}", {})
     now = load()
     if now.context != name:
         say(session.flags, f"{now.origin['context']} still selects {now.context} here")
@@ -149,7 +150,7 @@ def add(
         theme=theme,
     )
     contexts.add(session.settings, made, replace=replace)
-    say(session.flags, f"context {name}: {contexts.place(made)}")
+    show_done(session.flags, "context", name, f"context {name}: {contexts.place(made)}", {})
     say(session.flags, f"to use it: flowctl context use {name}, or flowctl --context {name} ...")
 
 
@@ -180,16 +181,18 @@ def import_(
     for context in found:
         added = dataclasses.replace(context, name=name or context.name)
         contexts.add(session.settings, added, replace=replace)
-        say(session.flags, f"context {added.name}: {contexts.place(added)}")
+        sentence = f"context {added.name}: {contexts.place(added)}"
+        show_done(session.flags, "context", added.name, sentence, {})
         say(session.flags, f"to use it: flowctl context use {added.name}")
 
 
 @app.command(name="rm", epilog="flowctl context rm test")
-def rm(ctx: typer.Context, name: Name) -> None:
+def rm(ctx: typer.Context, name: Name, _yes: NoPrompt = False) -> None:
     """Remove a context from the configuration file; its cluster is not changed."""
     session = session_of(ctx)
     contexts.remove(session.settings, name)
-    say(session.flags, f"context {name} removed; without a selection, {DEFAULT} is used")
+    sentence = f"context {name} removed; without a selection, {DEFAULT} is used"
+    show_done(session.flags, "context", name, sentence, {"done": "deleted"})
 
 
 def _absolute(home: str) -> str:

@@ -12,7 +12,7 @@ import typer
 from flowctl.cli.completion import complete_processor
 from flowctl.cli.flags import Flags, OutputFormat
 from flowctl.cli.lazy import command_app
-from flowctl.cli.output import emit, is_whole, say, show_lines, show_table, show_whole
+from flowctl.cli.output import emit, is_whole, say, show_lines, show_names, show_table, show_whole
 from flowctl.cli.parameters import Since, moment
 from flowctl.cli.session import Session, session_of
 from flowctl.model.call_events import Mark, parse_mark
@@ -134,6 +134,8 @@ def _tell(flags: Flags, documents: Iterable[Document]) -> None:
     plain = flags.output in (OutputFormat.TABLE, OutputFormat.WIDE) and sys.stdout.isatty()
     if plain:
         emit("".join(map(line, documents)))
+    elif flags.output is OutputFormat.NAME:
+        show_names(f"{document['kind']}/{document['name']}" for document in documents)
     else:
         show_lines(documents, flags)
     sys.stdout.flush()

@@ -10,7 +10,7 @@ from flowctl.cli.completion import complete_socket
 from flowctl.cli.flags import Flags
 from flowctl.cli.lazy import command_app
 from flowctl.cli.output import show_done
-from flowctl.cli.parameters import seconds
+from flowctl.cli.parameters import NoPrompt, seconds
 from flowctl.cli.queues import tell_unserved
 from flowctl.cli.session import session_of
 from flowctl.cli.show import list_kind
@@ -87,7 +87,7 @@ def set_(
 
 
 @app.command(name="rm", epilog="flowctl schedule rm price.refresh")
-def rm(ctx: typer.Context, socket: Name) -> None:
+def rm(ctx: typer.Context, socket: Name, _yes: NoPrompt = False) -> None:
     """Remove the schedule of a socket."""
     session = session_of(ctx)
     with session.control() as control:

@@ -10,7 +10,7 @@ import typer
 from flowctl.cli.batch import for_each
 from flowctl.cli.lazy import command_app
 from flowctl.cli.output import say, show_done, show_table
-from flowctl.cli.parameters import Wait
+from flowctl.cli.parameters import NoPrompt, Wait
 from flowctl.cli.session import Session, read_text, session_of
 from flowctl.errors import InvalidInput
 from flowctl.formatting import first_of, plural
@@ -73,13 +73,17 @@ def rm(
             "--force", help="Delete a secret that processors use; they stop until it is set."
         ),
     ] = False,
+    _yes: NoPrompt = False,
 ) -> None:
     """Delete secrets."""
     session = session_of(ctx)
     with session.control() as control:
 
         def delete(name: str) -> None:
-            say(session.flags, f"secret {secret_values.delete(control, name, force=force)} deleted")
+            secret = secret_values.delete(control, name, force=force)
+            show_done(
+                session.flags, "secret", secret, f"secret {secret} deleted", {"done": "deleted"}
+            )
 
         for_each(names, delete)
 

@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 
 from flowctl.cli.lazy import command_app
-from flowctl.cli.output import emit, show_done, show_table
+from flowctl.cli.output import emit, is_for_programs, show_done, show_object, show_table
 from flowctl.cli.session import read_code, session_of
 from flowctl.cli.show import list_kind
 from flowctl.clock import SystemClock
@@ -72,7 +72,11 @@ def code(
     text = read_code(given) if given else ""
     with session.control() as control:
         if not (given or reset):
-            emit(tasks.code(control, name).rstrip("\n") + "\n")
+            source = tasks.code(control, name).rstrip("\n") + "\n"
+            if is_for_programs(session.flags):
+                show_object("task", {"name": name, "code": source}, session.flags, [f"task/{name}"])
+            else:
+                emit(source)
             return
         found = tasks.override(control, name, text)
     said = "restored to its original code" if reset else "overridden"

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from flowctl.cli.flags import Flags, OutputFormat
-from flowctl.cli.output import emit, grid, show_lines
+from flowctl.cli.output import emit, grid, show_lines, show_names
 from flowctl.cli.output_filters import shaped
 from flowctl.formatting import clock_time
 from flowctl.services.control import Control
@@ -67,7 +67,13 @@ def _as_lines(look: Callable[[], Sequence[Table]], flags: Flags) -> None:
     while True:
         for table in look():
             present = dict(zip(table.names, table.items, strict=True))
-            show_lines(changed(known.get(table.kind, {}), present), flags)
+            before = known.get(table.kind, {})
+            if flags.output is OutputFormat.NAME:
+                show_names(
+                    name for name in present | before if before.get(name) != present.get(name)
+                )
+            else:
+                show_lines(changed(before, present), flags)
             known[table.kind] = present
         sys.stdout.flush()
         never.wait(_PAUSE)

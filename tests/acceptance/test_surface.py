@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import csv
 import io
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -170,6 +171,36 @@ def test_every_command_is_listed_here() -> None:
     lines = ROWS.strip().splitlines()
     missing = {c for c in commands if not any(f"{line} ".startswith(f"{c} ") for line in lines)}
     assert missing <= OTHER
+
+
+def test_every_command_that_deletes_accepts_yes() -> None:
+    known = set(options())
+    verbs = (" rm", " delete", " remove", " purge", " drop", " uninstall", " gc", " kill")
+    deleting = [path for path in known if path.endswith(verbs)]
+    assert len(deleting) > 10
+    assert [path for path in deleting if f"{path} --yes" not in known] == []
+
+
+@pytest.mark.parametrize(
+    ("line", "code", "pattern"),
+    [
+        ("status", 0, r"agent/\S+\n(processor/\w+/\w+\n)+"),
+        ("trace FAILED", 0, r"(call/\w{32}\n)+"),
+        ("plan -", 0, r"network/planned\n"),
+        ("wait processor surface/p", 0, r"processor/surface/p\n"),
+        ("version", 0, r"[\d.]+\w*\n"),
+        ("logs", 2, ""),
+        ("export surface", 2, ""),
+        ("db json", 2, ""),
+    ],
+)
+def test_names_are_printed_or_refused(surface: Command, line: str, code: int, pattern: str) -> None:
+    words = line.split()
+    if "FAILED" in words:
+        words[-1] = surface.ok("errors", "-o", "name").out.split()[0]
+    answer = surface(*words, "-o", "name", stdin=SHOP.replace("shop", "planned"))
+    assert answer.code == code, answer
+    assert re.fullmatch(pattern, answer.out), answer
 
 
 def test_every_command_that_prints_data_prints_csv(
