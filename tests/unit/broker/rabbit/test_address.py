@@ -6,12 +6,13 @@ import ssl
 from pathlib import Path
 
 import pytest
-import requests
 
 from flowctl.broker.rabbit.address import parameters_of, tls_files
 from flowctl.broker.rabbit.connection import read_loss
 from flowctl.broker.rabbit.management import RabbitAccounts
 from flowctl.errors import BrokerUnavailable, Misconfigured
+from tests.servers.authority import Authority
+from tests.web_server import reply, web_server
 
 SECRET = "hunter2-canary"
 
@@ -67,31 +68,26 @@ def test_servers_are_verified_unless_the_url_forbids_it(query: str) -> None:
     assert tls_files(f"amqps://me:x@h/v{query}")[0]
 
 
-def test_the_http_api_is_verified_with_the_certificates_of_the_system(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    file = tmp_path / "company.pem"
-    file.touch()
-    monkeypatch.setenv("SSL_CERT_FILE", str(file))
-    assert tls_files("amqps://me:x@h/") == (str(file), None)
-    assert tls_files("amqps://me:x@h/?cacertfile=/ca.pem") == ("/ca.pem", None)
-    assert tls_files("amqps://me:x@h/?verify=verify_none") == (False, None)
-
-
-def test_an_unknown_authority_is_not_taken_for_a_server_that_is_down(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_an_unknown_authority_is_not_taken_for_a_server_that_is_down() -> None:
     refused = ssl.SSLCertVerificationError(1, "certificate verify failed: unknown authority")
     assert "cacertfile" in read_loss(refused).error("mq").remedy
     assert "is running" in read_loss(ConnectionRefusedError(111, "refused")).error("mq").remedy
 
-    def refuse(*_: object, **__: object) -> None:
-        raise requests.exceptions.SSLError(refused)
 
-    monkeypatch.setattr(requests.Session, "request", refuse)
-    with pytest.raises(BrokerUnavailable, match="unknown authority") as caught:
-        RabbitAccounts("amqps://mq.example/").check()
-    assert "cacertfile" in caught.value.remedy
+def test_the_http_api_is_verified_like_the_broker(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    authority, context = Authority(tmp_path / "ca"), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(*authority.issue("server"))
+    with web_server(reply(200, b'{"tags": ["administrator"]}'), tls=context) as server:
+        with pytest.raises(BrokerUnavailable, match="certificate verify failed") as caught:
+            RabbitAccounts("amqps://127.0.0.1/", server.url).check()
+        assert "cacertfile" in caught.value.remedy
+        for query in (f"cacertfile={authority.certificate}", "verify=verify_none"):
+            RabbitAccounts(f"amqps://127.0.0.1/?{query}", server.url).check()
+        monkeypatch.setenv("SSL_CERT_FILE", str(authority.certificate))
+        RabbitAccounts("amqps://127.0.0.1/", server.url).check()
+    assert len(server.requests) == 3
 
 
 def test_certificates_that_are_not_there_are_named() -> None:
