@@ -1,28 +1,31 @@
 """Accounts: users of Postgres and RabbitMQ, always changed together.
 
-Each change begins at RabbitMQ and is complete when the database has committed it. If the database refuses,
+Each change is a transaction of the database, whose last step changes RabbitMQ. If that or the commit fails,
 RabbitMQ gets its previous state back. After a crash in between, the same command completes the change.
+Roles and users belong to their whole server: those of other installations are never changed.
 """
 
 from __future__ import annotations
 
+import os
 import re
 import secrets
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from flowctl.addresses import with_login
 from flowctl.broker.rabbit.permissions import is_unlimited
 from flowctl.contexts import DEFAULT, Context
 from flowctl.errors import Conflict, Denied, InvalidInput, NotFound, Refused, Unavailable
+from flowctl.formatting import first_of
 from flowctl.model.access import DAEMONS, Account, Right, Role
 from flowctl.recipe.scalars import NAME
 from flowctl.services import change_log
 from flowctl.services.control import Control, current_user
 
 if TYPE_CHECKING:
-    from flowctl.broker.rabbit.management import RabbitAccounts
+    from flowctl.broker.rabbit.management import RabbitAccounts, SavedUser
 
 
 def new(
@@ -61,22 +64,19 @@ def add(control: Control, account: Account, management: str = "") -> Context:
     users = _users(control, management)
     if not re.fullmatch(NAME, account.name):
         raise InvalidInput(f'invalid name "{account.name}"', remedy="use letters, digits, - and _")
-    if control.store.accounts.find(account.name):
-        raise Conflict(
-            f"account {account.name} already exists",
-            remedy=f"flowctl user update {account.name}, or flowctl user passwd {account.name}",
-        )
     _check(control, account)
-    users.save(account.name)  # refuses to replace a user that flowctl did not create
     password = secrets.token_urlsafe(24)
-    try:
-        users.put(account, password)
+
+    def insert() -> None:
+        if control.store.accounts.find(account.name):
+            raise Conflict(
+                f"account {account.name} already exists",
+                remedy=f"flowctl user update {account.name}, or flowctl user passwd {account.name}",
+            )
         control.store.accounts.add(account, password)
-    except BaseException:
-        with suppress(Unavailable):
-            users.delete(account.name)
-        raise
-    _note(control, "add", account.name, f"{account.role} account {account.name} added")
+        _note(control, "add", account.name, f"{account.role} account {account.name} added")
+
+    _change(control, users, account, password, insert)
     return context_of(control, account, password)
 
 
@@ -92,11 +92,14 @@ def update(control: Control, account: Account, management: str = "") -> bool:
     users = _users(control, management)
     before = find(control, account.name)
     _check(control, account)
-    with _kept_on_failure(users, account.name):
-        users.put(account)
+
+    def write() -> None:
+        check_managed(control, account.name)
         control.store.accounts.update(account)
+        _note(control, "update", account.name, f"account {account.name} changed")
+
+    _change(control, users, account, "", write)
     users.disconnect(account.name)
-    _note(control, "update", account.name, f"account {account.name} changed")
     return is_unlimited(account) or not is_unlimited(before)
 
 
@@ -108,16 +111,21 @@ def renew_password(control: Control, name: str, management: str = "") -> Context
     """
     users = _users(control, management)
     account, password = find(control, name), secrets.token_urlsafe(24)
-    with _kept_on_failure(users, name):
-        users.put(account, password)
+
+    def write() -> None:
+        check_managed(control, name)
         control.store.accounts.set_password(name, password)
+        _note(control, "passwd", name, f"new password for account {name}")
+
+    _change(control, users, account, password, write)
     users.disconnect(name)
-    _note(control, "passwd", name, f"new password for account {name}")
     return context_of(control, account, password)
 
 
-def delete(control: Control, name: str, management: str = "") -> None:
+def delete(control: Control, name: str, management: str = "") -> str:
     """Delete an account; its connections are closed at once.
+
+    Returns a sentence about what is kept because another installation uses it; empty if nothing is.
 
     Raises:
         NotFound: the account does not exist.
@@ -126,10 +134,95 @@ def delete(control: Control, name: str, management: str = "") -> None:
     find(control, name)
     if (own := control.store.accounts.current()) and own.name == name:
         raise Refused("you cannot delete your own account", remedy="ask another administrator")
-    users.save(name)  # refuses to delete a user that flowctl did not create
-    users.delete(name)
-    control.store.accounts.delete(name)
-    _note(control, "delete", name, f"account {name} deleted")
+
+    def work() -> str:
+        manager = control.store.accounts.manager(name)
+        control.store.accounts.delete(name)
+        _note(control, "delete", name, f"account {name} deleted")
+        if manager:
+            return f"its role and its RabbitMQ user are kept for the installation in {manager}"
+        other = users.remove(name)
+        return other and f"its RabbitMQ user is kept for the installation in virtual host {other}"
+
+    return control.store.accounts.locked(work)
+
+
+def check_managed(control: Control, name: str) -> None:
+    """Check that no other installation manages the role of an account.
+
+    Raises:
+        Conflict: one does, as when this is a copy of it on the same server.
+    """
+    if manager := control.store.accounts.manager(name):
+        raise Conflict(
+            f"the role of account {name} belongs to the installation in {manager}",
+            remedy="add an account with another name; if that installation is no longer in use, "
+            "run `flowctl db drop` there",
+        )
+
+
+def limited_to(control: Control, network: str) -> list[str]:
+    """Return the accounts and tokens that are limited to a network, as far as the user may list them."""
+    store = control.store
+    found = [f"account {item.name}" for item in store.accounts.listed() if network in item.networks]
+    with suppress(Denied):
+        found += [
+            f"token {item.name}" for item in store.tokens.listed() if network in item.networks
+        ]
+    return found
+
+
+def follow_network(control: Control, network: str) -> str:
+    """Let the accounts of a renamed network use its queues; return what is left to do, or an empty text."""
+    own = control.store.accounts.current()
+    remedy = "can send to it after an administrator has run `flowctl user update NAME`"
+    if control.token or (own and not own.may(Right.ADMINISTER)):
+        return (
+            f"accounts that are limited to it {remedy}; `flowctl doctor` lists them" if own else ""
+        )
+    found = [account for account in control.store.accounts.listed() if network in account.networks]
+    if not found or not control.settings.shared:
+        return ""
+    try:
+        users = _users(control, os.environ.get("FLOWCTL_MANAGEMENT", "").strip())
+    except Unavailable as error:
+        return f"{first_of([account.name for account in found])} {remedy}: {error.message}"
+    left = []
+    for account in found:
+        try:
+            check_managed(control, account.name)
+            if users.save(account.name):
+                users.put(account)
+                users.disconnect(account.name)
+        except (Conflict, InvalidInput, Unavailable):
+            left.append(account.name)
+    return f"{first_of(left)} {remedy}" if left else ""
+
+
+def problems(control: Control, management: str = "") -> Iterator[tuple[str, str]]:
+    """Yield what keeps accounts from working or from being changed, each with its remedy."""
+    from flowctl.broker.rabbit.management import RabbitAccounts
+
+    store, own = control.store, control.store.accounts.current()
+    is_administrator = own is None or own.may(Right.ADMINISTER)
+    if not control.settings.shared or not is_administrator or not store.accounts.listed():
+        return
+    if statement := store.accounts.missing_grant():
+        problem = (
+            "the owner of the tables lacks ADMIN OPTION to delete accounts or set their passwords"
+        )
+        yield problem, f"as a superuser of Postgres: {statement}"
+    managers = {
+        account: store.accounts.manager(account.name) for account in store.accounts.listed()
+    }
+    for manager in sorted(set(managers.values()) - {""}):
+        names = first_of([account.name for account in managers if managers[account] == manager])
+        problem = f"the roles of {names} belong to the installation in {manager}"
+        yield problem, "add accounts with other names"
+    managed = [account for account in managers if not managers[account]]
+    if outdated := RabbitAccounts(control.settings.broker, management).outdated(managed):
+        problem = f"the permissions of {first_of(outdated)} at RabbitMQ do not match their rights"
+        yield problem, "for each: flowctl user update NAME"
 
 
 def find(control: Control, name: str) -> Account:
@@ -178,7 +271,7 @@ def _users(control: Control, management: str) -> RabbitAccounts:
     """
     control.may_write()
     own = control.store.accounts.current()
-    if own is not None and not own.may(Right.ADMINISTER):
+    if own is not None and not own.may(Right.ADMINISTER):  # that of a daemon
         raise Denied(f"account {own.name} may not manage accounts", remedy="ask an administrator")
     if not control.settings.shared:
         raise Refused(
@@ -202,15 +295,27 @@ def _check(control: Control, account: Account) -> None:
         )
 
 
-@contextmanager
-def _kept_on_failure(users: RabbitAccounts, name: str) -> Iterator[None]:
-    """Restore the user at RabbitMQ if the block fails."""
-    saved = users.save(name)
+def _change(
+    control: Control,
+    users: RabbitAccounts,
+    account: Account,
+    password: str,
+    write: Callable[[], None],
+) -> None:
+    """Change an account in the database by `write`, then its user at RabbitMQ."""
+    saved: list[SavedUser | None] = []
+
+    def work() -> None:
+        write()
+        saved.append(users.save(account.name))
+        users.put(account, password)
+
     try:
-        yield
+        control.store.accounts.locked(work)
     except BaseException:
-        with suppress(Unavailable):
-            users.restore(name, saved)
+        if saved:
+            with suppress(Unavailable):
+                users.restore(account.name, saved[0])
         raise
 
 
