@@ -20,7 +20,7 @@ from flowctl.tui.grid import Grid
 from flowctl.tui.listview import ListView
 from flowctl.tui.saving import save
 from flowctl.tui.view import View
-from flowctl.views.table import VERSION
+from flowctl.views.table import VERSION, builtin
 
 
 def export(screen: Screen[Any], view: View, name: str) -> Path:
@@ -52,7 +52,7 @@ def _csv(grid: Grid) -> str:
     columns = [column.key for column in grid.board.columns if column.key]
     keys = [key for name in columns for key in (OLDER.get(name, name), name)]
     keys = list(dict.fromkeys(keys))
-    documents = (row.document for row in grid.rows)
+    documents = (builtin(row.document) for row in grid.rows)
     return tables.header(keys) + tables.rows(documents, keys)
 
 

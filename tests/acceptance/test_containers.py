@@ -25,6 +25,7 @@ from tests.servers.podman_service import PodmanService
 
 CODE = """
 import os, subprocess, sys, time
+from flowctl.portable import tables  # as library entries do
 
 def show(value):
     print("called with", value, os.environ["PIN"])

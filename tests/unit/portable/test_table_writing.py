@@ -2,11 +2,14 @@
 
 import csv
 import io
+from datetime import UTC, datetime
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from flowctl.cli.flags import Flags
+from flowctl.cli.output import show_rows
 from flowctl.portable import tables
 
 
@@ -60,3 +63,8 @@ def test_what_is_written_is_read_again(keys: list[str], mark: str, data: st.Data
     items = data.draw(st.lists(st.fixed_dictionaries(dict.fromkeys(keys, TEXTS)), min_size=1))
     text = tables.continuation(items, tables.Layout(mark, []), protect=False)
     assert list(tables.read(text, "a.csv")) == items
+
+
+def test_the_command_line_writes_times_as_in_json(capsys: pytest.CaptureFixture[str]) -> None:
+    show_rows([{"at": datetime(2024, 1, 2, tzinfo=UTC)}], Flags())
+    assert capsys.readouterr().out == "\ufeffat\r\n2024-01-02T00:00:00Z\r\n"
