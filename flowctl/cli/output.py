@@ -201,7 +201,7 @@ def _write_csv(pages: Iterable[Table], flags: Flags) -> Iterator[None]:
         if not keys:
             keys = tables.keys_of(page.items) or known(page)
             emit_csv(tables.header(keys) * flags.headers)
-        emit_csv(tables.rows(page.items, keys))
+        emit_csv(tables.rows(builtin(page.items), keys))
         yield
 
 
@@ -248,7 +248,9 @@ def show_rows(values: Iterable[Any], flags: Flags) -> None:
     """Write values as CSV: the keys of objects are columns, other values are in the column `value`."""
     from flowctl.portable import tables
 
-    rows = [value if isinstance(value, dict) else {"value": value} for value in values]
+    rows = [
+        value if isinstance(value, dict) else {"value": value} for value in map(builtin, values)
+    ]
     if keys := tables.keys_of(rows):
         emit_csv(tables.header(keys) * flags.headers + tables.rows(rows, keys))
 
