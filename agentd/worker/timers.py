@@ -17,6 +17,8 @@ CHECK_INTERVAL = 5.0
 """Seconds between checks for timers that others have set."""
 OVERDUE = 0.5
 """Seconds for which such timers are left to the scheduler, so that not all workers compete for them."""
+ERROR_PAUSE = 1.0
+"""Seconds between attempts while the database or the broker is unavailable."""
 SHORTEST_PAUSE = 0.02
 """Seconds in which further retries become due, to be published together."""
 
@@ -61,7 +63,7 @@ class TimerThread:
                 pause = self._dispatcher.run(queues, overdue=overdue) if queues else CHECK_INTERVAL
             except FlowError as error:
                 log.debug("cannot publish delayed messages: %s", error)
-                pause = CHECK_INTERVAL
+                pause = ERROR_PAUSE
 
     def _wait(self, pause: float) -> float | None:
         """Wait for the next check; return how long timers must be overdue at it, or None to stop."""

@@ -79,7 +79,8 @@ def peek(
         name = queues.find(control, queue, dead=dead)
         if is_whole(ctx, session.flags, "limit", "offset"):
             pages = tables(
-                queues.browse(control, name), lambda some: messages(some, control.clock.now())
+                queues.browse(control, name),
+                lambda some: messages(some, control.clock.now(), is_page=True),
             )
             show_pages(pages, session.flags)
             return

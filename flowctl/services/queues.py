@@ -116,9 +116,9 @@ def _filled(row: QueueRow, held: Depth) -> QueueRow:
     )
 
 
-def waiting(control: Control, names: Iterable[str]) -> dict[str, int]:
-    """Return the number of messages of each queue that is not empty, including delayed ones."""
-    depths = queue_contents.depths(control, names)
+def waiting(control: Control, names: Iterable[str], *, with_delayed: bool = True) -> dict[str, int]:
+    """Return the number of messages of each queue that is not empty."""
+    depths = queue_contents.depths(control, names) if with_delayed else control.broker.depth(names)
     return {name: depth.total for name, depth in sorted(depths.items()) if depth.total}
 
 

@@ -1,7 +1,7 @@
 """Publishes delayed messages when they are due.
 
 The leading scheduler does this for all queues. Workers do it for their own, so that delays and retries go on
-while no scheduler leads. A message that was not confirmed stays in the outbox, which the scheduler sends.
+while no scheduler leads. If a process dies while it publishes, the scheduler sends the messages from the outbox.
 """
 
 from __future__ import annotations
@@ -9,7 +9,9 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from math import inf
 
-from flowctl.errors import PublishFailed
+from msgspec import structs
+
+from flowctl.errors import BrokerUnavailable, PublishFailed
 from flowctl.failpoints import reach
 from flowctl.model.messages import Timer
 from flowctl.services.control import Control
@@ -37,6 +39,9 @@ class Dispatcher:
 
         Nothing is published unless a timer has been due for `overdue` seconds. Without timers the result is
         infinite.
+
+        Raises:
+            BrokerUnavailable: the messages are still due.
         """
         timers, monotonic = self._control.store.timers, self._control.clock.monotonic
         for queue in [queue for queue, at in self._full.items() if at <= monotonic()]:
@@ -57,6 +62,13 @@ class Dispatcher:
             control.broker.publish([timer.outgoing for timer in fired], timeout=PUBLISH_TIMEOUT)
         except PublishFailed as error:
             reasons = error.reasons
+        except BrokerUnavailable:
+            # They may have arrived. As timers they stay visible, and need no scheduler.
+            repeats = [
+                structs.replace(timer, message=timer.outgoing.repeated().message) for timer in fired
+            ]
+            control.store.timers.settle([], repeats)
+            raise
         reach("timer.published")
         sent = [timer for timer in fired if timer.message.id not in reasons]
         # Others stay in the outbox: the scheduler knows what to do if their queue was deleted or renamed.

@@ -75,7 +75,7 @@ class Timers(Repository):
 
     @writing
     def settle(self, sent: Sequence[Timer], refused: Sequence[Timer]) -> None:
-        """Delete fired timers from the outbox; those that a full queue has `refused` are due again."""
+        """Delete fired timers from the outbox; those that the broker has `refused` are due again."""
         forget(self.database, [timer.outgoing for timer in (*sent, *refused)])
         put_timers(self.database, refused)
 
@@ -168,19 +168,17 @@ class Timers(Repository):
         self, source: str, target: str | None, ids: Sequence[str] | None, limit: int
     ) -> int:
         """Move the first timers of a queue to `target`, or delete them."""
-        fields, mine = (TimerRow.message_id, TimerRow.attempt), TimerRow.queue == source
+        fields = (TimerRow.message_id, TimerRow.attempt)
+        mine = TimerRow.queue == source
         where = [mine, *([] if ids is None else [TimerRow.message_id.in_(list(ids))])]
         rows = select(self.database, fields, *where, order=_ORDER, limit=limit, locked=True)
-        if target is not None:
+        chosen = [mine, TimerRow.message_id.in_([message_id for message_id, _ in rows])]
+        if rows and target is None:
+            delete(self.database, TimerRow, *chosen)
+        elif rows and target:
             # A key that was sent again makes the same message.
             delete_rows(self.database, "timer", KEY, [(*row, target) for row in rows])
-        for some in chunks([message_id for message_id, _ in rows]):
-            chosen = [mine, TimerRow.message_id.in_(some)]
-            if target is None:
-                delete(self.database, TimerRow, *chosen)
-            else:
-                in_trash = int(is_trash(target))
-                update(self.database, TimerRow, chosen, queue=target, in_trash=in_trash)
+            update(self.database, TimerRow, chosen, queue=target, in_trash=int(is_trash(target)))
         return len(rows)
 
 

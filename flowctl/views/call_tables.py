@@ -9,6 +9,8 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import Any
 
+from msgspec.structs import replace
+
 from flowctl.formatting import (
     NOTHING,
     age,
@@ -235,11 +237,17 @@ MESSAGES = (
     Field("reason", show=_short),
     Field("origin", wide=True),
 )
+_UNDELAYED = tuple(replace(field, wide=field.wide or field.show is _due) for field in MESSAGES)
 
 
-def messages(values: Sequence[Message], now: datetime) -> Table:
-    """Return the table of messages that wait in a queue; documents hold the whole body."""
-    table = build("messages", MESSAGES, values, now, name=lambda message: str(message.id))
+def messages(values: Sequence[Message], now: datetime, *, is_page: bool = False) -> Table:
+    """Return the table of messages that wait in a queue; documents hold the whole body.
+
+    Due times are a wide column if there are none, and in the pages of a listing, which must all be alike.
+    """
+    has_due_times = not is_page and any(message.delayed_until for message in values)
+    fields = MESSAGES if has_due_times else _UNDELAYED
+    table = build("messages", fields, values, now, name=lambda message: str(message.id))
     body = Field("body", lambda message: body_text(message.content_type, message.body))
     return Table(
         kind="messages",

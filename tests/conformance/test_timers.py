@@ -10,8 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from agentd.worker.timers import TimerThread
 from flowctl.broker.base import Broker, QueueSpec
-from flowctl.errors import PublishFailed, Refused
+from flowctl.broker.connect import open_broker
+from flowctl.errors import BrokerUnavailable, PublishFailed, Refused
 from flowctl.model.flow import Socket
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.messages import MOST_SENT
@@ -39,7 +41,7 @@ from flowctl.state.store import Store, open_store
 from schedulerd import outbox
 from schedulerd.flow_cache import FlowCache
 from tests import stores
-from tests.inbox import outgoing, until
+from tests.inbox import PATIENCE, outgoing, until
 
 YEAR = 365 * 86400.0
 FAR = datetime(2200, 1, 1, tzinfo=UTC)
@@ -138,6 +140,28 @@ def test_messages_for_a_full_queue_stay_visible_and_hold_up_no_others(control: C
     control.broker.purge("n.full")
     until(lambda: dispatcher.run() >= 0 and control.broker.peek("n.full"))
     assert bodies(control, "n.full") == [1, 2]
+
+
+def test_timers_stay_while_the_broker_is_unavailable(control: Control) -> None:
+    control.store.timers.add([stores.outgoing("c1", delay=0.001)])
+    until_due(control.store)
+    closed = open_broker(control.settings.broker)
+    closed.close()
+    with pytest.raises(BrokerUnavailable):
+        Dispatcher(replace(control, door=LazyBroker(lambda: closed))).run()
+    assert control.store.traffic.unsent(FAR, 9) == []
+    assert [timer.message.again for timer in control.store.timers.fire(9)] == [True]
+
+
+def test_a_worker_fires_the_timers_of_its_queues_without_a_scheduler(
+    control: Control, save: Socket
+) -> None:
+    control.store.timers.add([outgoing(SAVE, delay=0.001), outgoing(ROWS, delay=0.001)])
+    thread = TimerThread(control, lambda: [SAVE])
+    thread.start()
+    until(lambda: counts(control, SAVE) == (1, 0))
+    thread.stop(PATIENCE)
+    assert counts(control, ROWS) == (0, 1)
 
 
 def test_delayed_messages_are_counted_and_listed_after_ready_ones(

@@ -81,6 +81,7 @@ def test_a_scrape_contains_calls_queues_processors_agents_alerts_and_the_leader(
         ("flowctl_call_duration_seconds_count", "shop", "parse"): 5,
         ("flowctl_call_duration_seconds_sum", "shop", "parse"): 2.5,
         ("flowctl_queue_messages", "shop", "store", "shop.store.save"): 2,
+        ("flowctl_queue_delayed_messages", "shop", "store", "shop.store.save"): 0,
         ("flowctl_queue_dead_letters", "shop", "parse", "shop.parse.rows.dead"): 3,
         ("flowctl_processor_desired_concurrency", "shop", "store"): 2,
         ("flowctl_processor_concurrency", "shop", "store"): 0,
