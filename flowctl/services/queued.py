@@ -89,11 +89,13 @@ def _search(control: Control, name: str) -> Found:
 
 
 def timer_of(control: Control, call_id: str) -> Timer | None:
-    """Return the timer of a delayed call; its message is empty if the account may not read payloads."""
-    try:
-        return control.store.timers.find(call_id)
-    except StateDenied:
-        return control.store.timers.find(call_id, with_payload=False)
+    """Return the timer of a delayed call; its message is empty for users who may not read queues."""
+    timer = control.store.timers.find(call_id, with_payload=False)
+    if timer is not None:
+        with suppress(Denied):
+            control.may_read_messages(queues.network_of(timer.queue))
+            return control.store.timers.find(call_id)
+    return timer
 
 
 def _delayed(control: Control, timer: Timer) -> Found:
