@@ -240,11 +240,13 @@ RULES: dict[str, Rule] = {
     "timer": Rule(
         _begins("queue"),
         {
+            "read": "SELECT (message_id, attempt, queue, due_at, place, in_trash, run_id, canvas)",
             "send": "INSERT",
             "administer everywhere": "UPDATE, DELETE",
-            "agent": _ALL,
-            "scheduler": _ALL,
+            "agent": f"SELECT, {_ALL}",
+            "scheduler": f"SELECT, {_ALL}",
         },
+        reads="operate",
         payloads=("message",),
     ),
     "claim": Rule(

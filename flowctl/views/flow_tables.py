@@ -154,8 +154,8 @@ QUEUES = (
     *attributes("role owner"),
     Field("ready", show=number, right=True),
     Field("unacked", show=number, right=True),
-    Field("delayed", show=number, right=True),
     Field("consumers", show=number, right=True),
+    Field("delayed", show=number, right=True),
     Field("reason"),
 )
 

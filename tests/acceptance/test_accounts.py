@@ -25,6 +25,7 @@ from flowctl.model.states import AgentStatus, Desired
 from flowctl.services import accounts
 from flowctl.settings import load
 from flowctl.state.fields import encode
+from flowctl.state.store import open_store
 from tests import account_commands, stores
 from tests.account_commands import EVERYWHERE, IN_NETWORK, OWNER, READ
 from tests.cluster import Cluster, until
@@ -302,6 +303,42 @@ def test_daemons_send_nothing_where_the_sender_may_not(
             cursor.execute("INSERT INTO outbox VALUES (%s, %s, %s, %s, %s, %s)", row)
         until(lambda: control.broker.peek(own), "the scheduler sends it")
         assert not control.broker.peek(other)
+
+
+def test_delayed_messages_follow_the_rights_to_queues(people: dict[str, Person]) -> None:
+    operator, blind = people["operator"], people["blind"]
+    sent = blind.ok("send", "price.echo", '"secret"', "--delay", "60d").out.strip()
+
+    def delayed() -> int:
+        shown = people["viewer"].ok("ls", "queues", "-o", "json").out
+        return {row["name"]: row["delayed"] for row in json.loads(shown)["items"]}[
+            "shop.price.echo"
+        ]
+
+    for person in (blind, people["viewer"]):
+        shown = person.ok("show", "call", sent).out
+        assert "delayed until" in shown
+        assert "secret" not in shown
+    assert "secret" in operator.ok("queue", "peek", "price.echo").out
+    for person, statement in (
+        (blind, "SELECT message FROM timer"),
+        (people["viewer"], "SELECT message FROM timer"),
+        (operator, "DELETE FROM timer"),
+    ):
+        with (
+            closing(psycopg2.connect(load(person.environment).state)) as database,
+            pytest.raises(psycopg2.errors.InsufficientPrivilege),
+        ):
+            database.cursor().execute(statement)
+    with closing(open_store(load(people["rival"].environment).state)) as rivals:
+        assert rivals.timers.find(sent) is None
+    assert delayed() == 1
+    operator.ok("queue", "rm", "price.echo", sent)
+    assert delayed() == 0
+    operator.ok("undo")
+    assert delayed() == 1
+    operator.ok("queue", "purge", "price.echo", "--for-good", "-y")
+    assert delayed() == 0
 
 
 def test_two_teams_do_not_see_each_other(people: dict[str, Person]) -> None:
