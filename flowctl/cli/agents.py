@@ -64,7 +64,7 @@ def rm(
 
         def one(name: str) -> None:
             fleet.remove_agent(control, name, force=force)
-            say(session.flags, f"agent {name} removed")
+            show_done(session.flags, "agent", name, f"agent {name} removed", {"done": "deleted"})
 
         for_each(names, one)
 

@@ -84,7 +84,7 @@ def up(
 
 
 def _tell_ready(session: Session, members: list[local_daemons.Member], how: str) -> None:
-    if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE, OutputFormat.NAME):
+    if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
         agents = [member.name for member in members if member.program == "agentd"]
         say(
             session.flags,
@@ -93,7 +93,8 @@ def _tell_ready(session: Session, members: list[local_daemons.Member], how: str)
         say(session.flags, f"logs: {session.settings.paths.logs}")
         say(session.flags, "next: flowctl apply RECIPE, flowctl status")
     else:
-        show_object("up", {"members": builtin(members)}, session.flags)
+        names = (member.name for member in members)
+        show_object("up", {"members": builtin(members)}, session.flags, names)
         sys.stdout.flush()
 
 

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from flowctl.cli.batch import for_each
 from flowctl.cli.completion import complete_processor
 from flowctl.cli.lazy import command_app
-from flowctl.cli.output import say
+from flowctl.cli.output import is_for_programs, say, show_deleted, show_done
 from flowctl.cli.parameters import Since, Targets, Yes, moment
 from flowctl.cli.session import Session, session_of
 from flowctl.cli.streams import tell
@@ -80,6 +80,8 @@ def delete(
             session.confirm(f"Delete {deletion.subject}?", yes=yes)
             for sentence in deletion.carry_out():
                 say(session.flags, sentence)
+            if is_for_programs(session.flags):
+                show_done(session.flags, *by_name[word], "", {"done": "deleted"})
 
         for_each(list(by_name), one)
 
@@ -88,4 +90,4 @@ def _delete_calls(control: Control, session: Session, which: CallFilter, *, yes:
     wanted = replace(which, network=control.settings.network)
     _, total = calls.page(control, wanted)
     session.confirm(f"Delete {plural(total, 'recorded call')}?", yes=yes)
-    say(session.flags, f"{plural(call_changes.delete(control, wanted), 'call')} deleted")
+    show_deleted(session.flags, "call", call_changes.delete(control, wanted))

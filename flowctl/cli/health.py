@@ -41,7 +41,9 @@ def status(ctx: typer.Context) -> None:
             emit(_page(session, found, control.clock.now()))
         else:
             document = {"healthy": not found.problems, **documented(found)}
-            show_object("status", document, session.flags)
+            names = [f"agent/{agent.name}" for agent in found.agents]
+            names += [f"processor/{item.network}/{item.name}" for item in found.processors]
+            show_object("status", document, session.flags, names)
     if found.problems:
         raise typer.Exit(exit_codes.UNHEALTHY)
 

@@ -79,7 +79,7 @@ def redo(ctx: typer.Context, number: Number = 0, force: Force = False) -> None:
 
 
 def _tell(session: Session, control: Control, entries: list[Entry], done: str) -> None:
-    if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE, OutputFormat.NAME):
+    if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
         for entry in entries:
             say(
                 session.flags,
@@ -88,4 +88,5 @@ def _tell(session: Session, control: Control, entries: list[Entry], done: str) -
         for name in [d.name for entry in entries for d in entry.differences if d.kind == "serving"]:
             say(session.flags, fleet.expected(fleet.agent(control, name)))
     else:
-        show_object(done, {"items": builtin(entries)}, session.flags)
+        numbers = (str(entry.id) for entry in entries)
+        show_object(done, {"items": builtin(entries)}, session.flags, numbers)

@@ -20,7 +20,7 @@ from flowctl.cli.flags import Flags, OutputFormat, colorful
 from flowctl.cli.output_filters import queried, shaped
 from flowctl.cli.streams import is_utf8, tell
 from flowctl.errors import InvalidInput
-from flowctl.formatting import harmless, printable
+from flowctl.formatting import harmless, plural, printable
 from flowctl.regex import lazy_compile
 from flowctl.views.columns import known
 from flowctl.views.escapes import escaped
@@ -151,7 +151,7 @@ def _joined(tables: Iterable[Table]) -> Table:
 
 def _write_names(pages: Iterable[Table], _flags: Flags) -> Iterator[None]:
     for page in pages:
-        emit("".join(f"{name}\n" for name in page.names))
+        show_names(page.names)
         yield
 
 
@@ -239,9 +239,26 @@ def show_document(document: Any, flags: Flags) -> None:
         emit_json(json_text(document))
 
 
-def show_object(kind: str, values: Document, flags: Flags) -> None:
-    """Write the values of an object as a document, with its kind and the version of the format."""
-    show_document({"version": VERSION, "kind": kind, **values}, flags)
+def show_object(kind: str, values: Document, flags: Flags, names: Iterable[str] = ()) -> None:
+    """Write the values of an object as a document, with its kind and the version of the format.
+
+    `names` are what `-o name` prints instead.
+    """
+    if flags.output is OutputFormat.NAME:
+        show_names(names)
+    else:
+        show_document({"version": VERSION, "kind": kind, **values}, flags)
+
+
+def show_names(names: Iterable[object]) -> None:
+    """Write names, one per line."""
+    emit("".join(f"{name}\n" for name in names))
+
+
+def refuse_names(flags: Flags, subject: str) -> None:
+    """Raise `InvalidInput` for `-o name`, in a command that prints nothing with a name."""
+    if flags.output is OutputFormat.NAME:
+        raise InvalidInput(f"-o name does not apply to {subject}", remedy="omit it, or use -o json")
 
 
 def show_rows(values: Iterable[Any], flags: Flags) -> None:
@@ -314,6 +331,13 @@ def show_done(flags: Flags, kind: str, name: str, sentence: str, document: Docum
         emit(f"{kind}/{name}\n")
     else:
         show_object(kind, {"name": name, **document}, flags)
+
+
+def show_deleted(flags: Flags, noun: str, count: int) -> None:
+    """Write the number of deleted calls: a sentence, or a document."""
+    say(flags, f"{plural(count, noun)} deleted")
+    if is_for_programs(flags):
+        show_object("deleted", {"count": count}, flags)
 
 
 def json_text(value: Any) -> str:

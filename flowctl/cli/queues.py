@@ -11,7 +11,7 @@ from flowctl.cli.completion import complete_queue
 from flowctl.cli.flags import OutputFormat
 from flowctl.cli.lazy import command_app
 from flowctl.cli.output import emit, is_whole, say, show_done, show_pages, show_table
-from flowctl.cli.parameters import Yes
+from flowctl.cli.parameters import NoPrompt, Yes
 from flowctl.cli.session import Session, session_of
 from flowctl.cli.show import list_kind
 from flowctl.errors import InvalidInput
@@ -129,6 +129,7 @@ def rm(
     ids: Ids = None,
     dead: Dead = False,
     for_good: ForGood = False,
+    _yes: NoPrompt = False,
 ) -> None:
     """Move single messages of a queue to the trash."""
     if not ids:

@@ -13,7 +13,7 @@ from flowctl.cli import exit_codes
 from flowctl.cli.completion import complete_network
 from flowctl.cli.flags import OutputFormat
 from flowctl.cli.lazy import command_app
-from flowctl.cli.output import emit, save, say, show_document, show_object
+from flowctl.cli.output import emit, refuse_names, save, say, show_document, show_object
 from flowctl.cli.parameters import Timeout, Wait, Yes, seconds
 from flowctl.cli.session import Session, read_stdin, session_of
 from flowctl.cli.streams import tell
@@ -274,8 +274,9 @@ def _show_text(session: Session, text: str) -> None:
     """Print a recipe as YAML or JSON; `apply` accepts both.
 
     Raises:
-        InvalidInput: the output format is CSV.
+        InvalidInput: the output format is CSV or names.
     """
+    refuse_names(session.flags, "a recipe")
     if session.flags.output is OutputFormat.CSV:
         raise InvalidInput("a recipe cannot be written as CSV", remedy="use -o yaml or -o json")
     if session.flags.output in (OutputFormat.JSON, OutputFormat.JSONL) or session.flags.jq:
@@ -301,7 +302,8 @@ def show_plans(session: Session, plans: Sequence[Plan]) -> None:
     documents = [
         plan_document(item.changes, item.waiting, item.revision, item.affected) for item in plans
     ]
-    show_object("plan", {"items": documents}, session.flags)
+    names = (f"network/{item.changes.network}" for item in plans if item.changes.changes)
+    show_object("plan", {"items": documents}, session.flags, names)
 
 
 def _text(planned: Plan) -> str:

@@ -20,6 +20,7 @@ from flowctl.cli.output import (
     is_for_programs,
     is_whole,
     say,
+    show_deleted,
     show_items,
     show_sheet,
     show_table,
@@ -196,7 +197,7 @@ def rm(
             return
         session.confirm(f"Delete {plural(len(chosen), 'failed call')}?", yes=yes or bool(names))
         gone = replays.remove(control, chosen)
-        say(session.flags, f"{plural(gone, 'failed call')} deleted")
+        show_deleted(session.flags, "failed call", gone)
 
 
 @replay_app.command(

@@ -250,7 +250,7 @@ def _tree(session: Session, control: Control, name: str) -> None:
     if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
         emit(flow_views.tree(whole, networks.hosts(control, name)))
     else:
-        show_object("network", flow_views.document_of(whole), session.flags)
+        show_object("network", flow_views.document_of(whole), session.flags, [name])
 
 
 @show_app.command(

@@ -10,8 +10,8 @@ import typer
 from flowctl.cli.batch import for_each
 from flowctl.cli.flags import OutputFormat
 from flowctl.cli.lazy import command_app
-from flowctl.cli.output import emit, say, show_document, show_table
-from flowctl.cli.parameters import seconds
+from flowctl.cli.output import emit, say, show_document, show_done, show_table
+from flowctl.cli.parameters import NoPrompt, seconds
 from flowctl.cli.session import session_of
 from flowctl.model.access import Role
 from flowctl.services import tokens
@@ -85,6 +85,7 @@ def ls(ctx: typer.Context) -> None:
 def rm(
     ctx: typer.Context,
     names: Annotated[list[str], typer.Argument(metavar="NAME...", help="Names of tokens.")],
+    _yes: NoPrompt = False,
 ) -> None:
     """Delete tokens; requests with them are refused at once."""
     session = session_of(ctx)
@@ -92,6 +93,6 @@ def rm(
 
         def delete(name: str) -> None:
             tokens.delete(control, name)
-            say(session.flags, f"token {name} deleted")
+            show_done(session.flags, "token", name, f"token {name} deleted", {"done": "deleted"})
 
         for_each(names, delete)

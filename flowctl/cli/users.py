@@ -15,7 +15,7 @@ from flowctl.cli.completion import complete_account
 from flowctl.cli.flags import OutputFormat
 from flowctl.cli.lazy import command_app
 from flowctl.cli.management import Management, management_address
-from flowctl.cli.output import emit, say, show_document, show_sheet, show_table
+from flowctl.cli.output import emit, say, show_document, show_done, show_sheet, show_table
 from flowctl.cli.parameters import Yes
 from flowctl.cli.session import Session, session_of
 from flowctl.contexts import Context
@@ -162,7 +162,7 @@ def update(
         )
         has_valid_context = accounts.update(control, account, management_address(management))
         _warn_if_shared(session, control, account, management)
-    say(session.flags, f"account {name} changed")
+    show_done(session.flags, "account", name, f"account {name} changed", {})
     if not has_valid_context:
         say(session.flags, f"it cannot send until it has a new context: flowctl user passwd {name}")
 
@@ -197,7 +197,8 @@ def delete(
 
         def one(name: str) -> None:
             kept = accounts.delete(control, name, management_address(management))
-            say(session.flags, f"account {name} deleted" + (f"; {kept}" if kept else ""))
+            sentence = f"account {name} deleted" + (f"; {kept}" if kept else "")
+            show_done(session.flags, "account", name, sentence, {"done": "deleted"})
 
         session.confirm(f"Delete {', '.join(names)}?", yes=yes)
         for_each(names, one)

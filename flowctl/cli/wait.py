@@ -11,7 +11,7 @@ import typer
 
 from flowctl.broker.base import Depth
 from flowctl.cli.lazy import command_app
-from flowctl.cli.output import say
+from flowctl.cli.output import say, show_done
 from flowctl.cli.parameters import Targets, Timeout, seconds
 from flowctl.cli.session import session_of
 from flowctl.errors import InvalidInput, NotFound
@@ -66,7 +66,7 @@ def wait(
                 timeout=limit,
                 on_change=lambda sentence: say(session.flags, f"waiting: {sentence}"),
             )
-            say(session.flags, said)
+            show_done(session.flags, kind, name, said, {})
 
 
 Probe = Callable[[Control, str, str], waiting.ConditionState]
