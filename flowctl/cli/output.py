@@ -7,6 +7,7 @@ import json
 import sys
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from importlib import import_module
 from itertools import chain
 from pathlib import Path
@@ -19,7 +20,7 @@ from flowctl.cli.flags import Flags, OutputFormat, colorful
 from flowctl.cli.output_filters import queried, shaped
 from flowctl.cli.streams import is_utf8, tell
 from flowctl.errors import InvalidInput
-from flowctl.formatting import harmless, printable
+from flowctl.formatting import harmless, plural, printable
 from flowctl.regex import lazy_compile
 from flowctl.views.columns import known
 from flowctl.views.escapes import escaped
@@ -150,7 +151,7 @@ def _joined(tables: Iterable[Table]) -> Table:
 
 def _write_names(pages: Iterable[Table], _flags: Flags) -> Iterator[None]:
     for page in pages:
-        emit("".join(f"{name}\n" for name in page.names))
+        show_names(page.names)
         yield
 
 
@@ -200,7 +201,7 @@ def _write_csv(pages: Iterable[Table], flags: Flags) -> Iterator[None]:
         if not keys:
             keys = tables.keys_of(page.items) or known(page)
             emit_csv(tables.header(keys) * flags.headers)
-        emit_csv(tables.rows(page.items, keys))
+        emit_csv(tables.rows(builtin(page.items), keys))
         yield
 
 
@@ -238,28 +239,72 @@ def show_document(document: Any, flags: Flags) -> None:
         emit_json(json_text(document))
 
 
-def show_object(kind: str, values: Document, flags: Flags) -> None:
-    """Write the values of an object as a document, with its kind and the version of the format."""
-    show_document({"version": VERSION, "kind": kind, **values}, flags)
+def show_object(kind: str, values: Document, flags: Flags, names: Iterable[str] = ()) -> None:
+    """Write the values of an object as a document, with its kind and the version of the format.
+
+    `names` are what `-o name` prints instead.
+    """
+    if flags.output is OutputFormat.NAME:
+        show_names(names)
+    else:
+        show_document({"version": VERSION, "kind": kind, **values}, flags)
+
+
+def show_names(names: Iterable[object]) -> None:
+    """Write names, one per line."""
+    emit("".join(f"{name}\n" for name in names))
+
+
+def refuse_names(flags: Flags, subject: str) -> None:
+    """Raise `InvalidInput` for `-o name`, in a command that prints nothing with a name."""
+    if flags.output is OutputFormat.NAME:
+        raise InvalidInput(f"-o name does not apply to {subject}", remedy="omit it, or use -o json")
 
 
 def show_rows(values: Iterable[Any], flags: Flags) -> None:
     """Write values as CSV: the keys of objects are columns, other values are in the column `value`."""
     from flowctl.portable import tables
 
-    rows = [value if isinstance(value, dict) else {"value": value} for value in values]
+    rows = [
+        value if isinstance(value, dict) else {"value": value} for value in map(builtin, values)
+    ]
     if keys := tables.keys_of(rows):
         emit_csv(tables.header(keys) * flags.headers + tables.rows(rows, keys))
 
 
 def show_items(kind: str, items: Sequence[Document], flags: Flags) -> None:
     """Write what a command created: the IDs, one per line, or a document or row for each."""
-    if flags.output is OutputFormat.JSONL:
-        show_lines(items, flags)
-    elif flags.output in (OutputFormat.JSON, OutputFormat.YAML, OutputFormat.CSV):
-        show_object(kind, {"items": items}, flags)
-    else:
-        emit("".join(f"{item['id']}\n" for item in items))
+    with item_writer(kind, flags) as write:
+        write(items)
+
+
+@contextmanager
+def item_writer(kind: str, flags: Flags) -> Iterator[Callable[[Sequence[Document]], None]]:
+    """Yield a function that writes further items as `show_items` does; a document is completed also after an error."""
+    is_whole_query = bool(flags.jq) and flags.output is not OutputFormat.JSONL
+    pages: list[Table] = []
+    next_pages = iter(lambda: pages.pop() if pages else None, None)
+    writer = _WRITERS.get(flags.output, _write_names)(next_pages, flags)
+    kept: list[Document] = []
+    has_begun = False
+
+    def write(items: Sequence[Document]) -> None:
+        nonlocal has_begun
+        has_begun = True
+        if is_whole_query:
+            kept.extend(items)
+        elif items or flags.output is not OutputFormat.CSV:
+            pages.append(Table(kind, (), (), tuple(items), tuple(item["id"] for item in items)))
+            next(writer)
+            sys.stdout.flush()
+
+    try:
+        yield write
+    finally:
+        if has_begun and is_whole_query:
+            show_object(kind, {"items": kept}, flags)
+        elif has_begun:
+            next(writer, None)  # the end of the document
 
 
 def show_lines(values: Iterable[Any], flags: Flags) -> None:
@@ -286,6 +331,13 @@ def show_done(flags: Flags, kind: str, name: str, sentence: str, document: Docum
         emit(f"{kind}/{name}\n")
     else:
         show_object(kind, {"name": name, **document}, flags)
+
+
+def show_deleted(flags: Flags, noun: str, count: int) -> None:
+    """Write the number of deleted calls: a sentence, or a document."""
+    say(flags, f"{plural(count, noun)} deleted")
+    if is_for_programs(flags):
+        show_object("deleted", {"count": count}, flags)
 
 
 def json_text(value: Any) -> str:

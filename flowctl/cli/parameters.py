@@ -33,6 +33,13 @@ SocketName = Annotated[
     ),
 ]
 Yes = Annotated[bool, typer.Option("-y", "--yes", help="Skip the confirmation prompt.")]
+NoPrompt = Annotated[
+    bool, typer.Option("-y", "--yes", help="Accepted as by other deletions; there is no prompt.")
+]
+Interrupt = Annotated[
+    bool,
+    typer.Option("--force", help="Interrupt running calls; they run again from the beginning."),
+]
 Wait = Annotated[bool, typer.Option("--wait", help="Wait until the change is complete.")]
 Timeout = Annotated[
     str,

@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
+import ssl
+from collections.abc import Iterable
+from http import HTTPStatus
 from typing import Any
-from urllib.parse import quote, unquote, urlsplit
+from urllib.parse import quote, unquote, urlencode, urlsplit
 
-import requests
 from msgspec import Struct
 
+from flowctl import decoding
 from flowctl.addresses import nodes_of
-from flowctl.broker.rabbit.address import tls_files
+from flowctl.broker.rabbit.address import tls_context
 from flowctl.broker.rabbit.arguments import UNTRUSTED, network_exchange
 from flowctl.broker.rabbit.permissions import RESERVED, permissions_of
 from flowctl.broker.rabbit.policies import QueuePolicy, policy_of
 from flowctl.errors import BrokerDenied, BrokerUnavailable, Conflict, InvalidInput, NotFound
 from flowctl.model.access import Account
+from flowctl.portable import http_exchange, json_values
 
 PORTS = {"amqp": ("http", 15672), "amqps": ("https", 15671)}
 TIMEOUT = 20.0
@@ -49,9 +53,9 @@ class RabbitAccounts:
         self._user = unquote(giver.username or "guest")
         self._timeout = timeout
         self._vhost = unquote(amqp.path[1:]) or "/"
-        self._session = requests.Session()
-        self._session.auth = (self._user, unquote(giver.password or "guest"))
-        self._session.verify, self._session.cert = tls_files(broker)
+        login = http_exchange.basic(self._user, unquote(giver.password or "guest"))
+        self._headers = {"Authorization": login, "Content-Type": "application/json"}
+        self._tls = tls_context(broker) if self._base.startswith("https:") else None
 
     def check(self) -> None:
         """Check that users can be changed.
@@ -67,7 +71,7 @@ class RabbitAccounts:
         """Return the present state of a user for `restore`; None if there is none.
 
         Raises:
-            Conflict: flowctl did not create it.
+            Conflict: flowctl did not create it, or an installation in another virtual host uses it.
         """
         user = self._ask("GET", "users", name)
         if user is None:
@@ -77,7 +81,37 @@ class RabbitAccounts:
                 f"RabbitMQ already has a user {name} that flowctl did not create",
                 remedy=f"choose another name, or delete the user: rabbitmqctl delete_user {name}",
             )
+        if other := self.other_installation(name):
+            raise Conflict(
+                f"RabbitMQ user {name} belongs to the installation in virtual host {other}",
+                remedy="add an account with another name; if that installation is no longer in use: "
+                f"rabbitmqctl clear_permissions -p {other} {name}",
+            )
         return SavedUser(user, self._ask("GET", "permissions", self._vhost, name))
+
+    def other_installation(self, name: str) -> str:
+        """Return the virtual host of another installation of flowctl that a user serves; else empty."""
+        hosts = sorted(row["vhost"] for row in self._ask("GET", "users", name, "permissions") or [])
+
+        def has_flowctl(host: str) -> bool:
+            exchanges = self._ask("GET", "exchanges", host, columns="name", disable_stats="true")
+            return any(row["name"].startswith(_OWN) for row in exchanges or [])
+
+        # Without permissions here it was created for another, even if that has no network yet.
+        others = (host for host in hosts if host != self._vhost)
+        return next((host for host in others if self._vhost not in hosts or has_flowctl(host)), "")
+
+    def remove(self, name: str) -> str:
+        """Delete a user; if another installation uses it, only revoke its permissions and return that one.
+
+        Raises:
+            Conflict: flowctl did not create it.
+        """
+        if other := self.other_installation(name):
+            self._ask("DELETE", "permissions", self._vhost, name)
+        elif self.save(name):
+            self.delete(name)
+        return other
 
     def restore(self, name: str, saved: SavedUser | None) -> None:
         """Restore the state of a user that `save` returned."""
@@ -108,6 +142,18 @@ class RabbitAccounts:
         tags = [_MARK, *([_ADMINISTRATOR] if granted.is_administrator else [])]
         self._put_user(account.name, login, tags)
         self._permit(account.name, **{key: getattr(granted, key) for key in _PATTERNS})
+
+    def outdated(self, accounts: Iterable[Account]) -> list[str]:
+        """Return the accounts that have other permissions here than they should; those without any are omitted."""
+        rows = self._ask("GET", "vhosts", self._vhost, "permissions") or []
+        present = {row["user"]: [row[key] for key in _PATTERNS] for row in rows}
+        return [
+            account.name
+            for account in accounts
+            if account.name in present
+            and present[account.name]
+            != [getattr(permissions_of(account), key) for key in _PATTERNS]
+        ]
 
     def tags_of(self, name: str) -> list[str]:
         """Return the tags of any user.
@@ -172,33 +218,37 @@ class RabbitAccounts:
     ) -> Any:
         """Send a request and return the answer; None if the object does not exist."""
         address = "/".join([self._base, "api", *(quote(part, safe="") for part in path)])
+        url = f"{address}?{urlencode(query)}"
+        body = None if json is None else json_values.dump(json).encode()
         try:
-            answer = self._session.request(
-                method, address, json=json, params=query, timeout=self._timeout
+            answer = http_exchange.exchange(
+                method, url, self._headers, body, self._timeout, self._tls
             )
-        except requests.exceptions.SSLError as error:
-            raise BrokerUnavailable(
-                f"no secure connection to the management API of RabbitMQ at {self._base}: {error}",
-                remedy=UNTRUSTED,
-            ) from error
-        except requests.RequestException as error:
+        except (http_exchange.NoResponse, ValueError) as error:
+            if isinstance(error.__cause__, ssl.SSLError):
+                raise BrokerUnavailable(
+                    f"no secure connection to the management API of RabbitMQ at {self._base}: {error}",
+                    remedy=UNTRUSTED,
+                ) from error
             if self._others:  # all requests may be repeated
                 self._base = self._others.pop(0)
-                return self._ask(method, *path, json=json)
+                return self._ask(method, *path, json=json, **query)
             raise BrokerUnavailable(
                 f"the management API of RabbitMQ does not answer at {self._base}",
                 remedy="run `rabbitmq-plugins enable rabbitmq_management` on its host, "
                 "or give the address with --management",
             ) from error
-        if answer.status_code == requests.codes.not_found and method != "PUT":
+        if answer.status == HTTPStatus.NOT_FOUND and method != "PUT":
             return None
-        if answer.status_code in (requests.codes.unauthorized, requests.codes.forbidden):
+        if answer.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
             raise self._denied("was refused")
-        if not answer.ok:
+        text = answer.body.decode(errors="replace")
+        if answer.status >= HTTPStatus.MULTIPLE_CHOICES:
             raise BrokerUnavailable(
-                f"{method} {address}: RabbitMQ returned {answer.status_code}: {answer.text[:200]}"
+                f"{method} {address}: RabbitMQ returned {answer.status}: "
+                + answer.headers.get("Location", text[:200])
             )
-        return answer.json() if answer.content else {}
+        return decoding.decode(text, Any) if text else {}
 
     def _denied(self, why: str) -> BrokerDenied:
         return BrokerDenied(
