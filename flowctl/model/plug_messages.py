@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any
 
 import msgspec
 
@@ -105,7 +104,7 @@ def failure_document(failure: Failure, message: Message, socket: str, worker: st
     value: object = None
     if len(message.body) <= _MAX_INPUT and message.content_type == "application/json":
         try:
-            value = decoding.decode(message.body, Any)
+            value = decoding.json_value(message.body)
         except msgspec.DecodeError:
             value = message.body.decode(errors="replace")
     return msgspec.structs.replace(

@@ -18,6 +18,7 @@ from flowctl.errors import (
     Refused,
     StateUnavailable,
 )
+from flowctl.model.access import Right
 from flowctl.model.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, CallFilter
 from flowctl.model.calls import Answer, Call
 from flowctl.model.embedding import EntrySocket, owner

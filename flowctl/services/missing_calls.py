@@ -28,9 +28,9 @@ class MissingCall:
         self._search_at: float | None = None
         self._was_missing = False
 
-    def cancelled(self, control: Control, grace: float = CANCELLED_WITHIN) -> Answer | None:
-        """Return the outcome if the calls were cancelled at least `grace` seconds ago."""
-        if not calls.is_dropped(control, self._ids, grace=grace):
+    def cancelled(self, control: Control, *, at_once: bool = False) -> Answer | None:
+        """Return the outcome if the calls were cancelled long enough ago to be recorded if they ran, or `at_once`."""
+        if not calls.is_dropped(control, self._ids, grace=0.0 if at_once else CANCELLED_WITHIN):
             return None
         return Answer(
             id=self._ids[-1], socket=self._socket, status=CallStatus.CANCELLED, failure=_CANCELLED

@@ -6,10 +6,11 @@ It also finds the messages that expired or lost their consumer (`schedulerd/unru
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterable, Sequence
 
 from flowctl.broker.replies import reply_message
-from flowctl.errors import BrokerUnavailable, PublishFailed
+from flowctl.errors import BrokerUnavailable, PublishFailed, StateDenied
 from flowctl.model.call_events import BY_USER
 from flowctl.model.flow import PlugKind, Track
 from flowctl.model.gather_paths import gathering
@@ -18,6 +19,8 @@ from flowctl.model.naming import DEAD, TRASH, parked_queue, with_queue
 from flowctl.planning.unrun_calls import Destination, UnrunCall
 from flowctl.services.cancelled_runs import cancelled_ids
 from flowctl.services.control import Control
+
+log = logging.getLogger(__name__)
 
 BATCH = 500
 """Calls that end in one transaction."""
@@ -74,7 +77,15 @@ def _end(
                 )
                 for message, origin, reason in found
             ]
-            outgoing, answers = control.store.traffic.end_unrun(calls)
+            try:
+                outgoing, answers = control.store.traffic.end_unrun(calls)
+            except (
+                StateDenied
+            ) as error:  # an account with more rights at the broker than its role has
+                log.warning(
+                    "cannot record that the calls of messages in %s have ended: %s", queue, error
+                )
+                return
             if replies := [
                 reply_message(asked, answer) for asked, answer in answers if asked.reply_to
             ]:

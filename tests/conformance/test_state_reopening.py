@@ -22,7 +22,7 @@ def test_the_next_outcome_of_a_reopened_call_counts(store: Store) -> None:
     assert store.traffic.commit([finished("c1", worker="late")]) == set()
     assert store.traffic.reopen(["c1", "unknown"]) == 1
     open_ = store.traffic.call("c1")
-    assert (open_.status, open_.failure) == (CallStatus.RECEIVED, None)
+    assert (open_.status, open_.failure) == (CallStatus.QUEUED, None)
     assert store.traffic.finished(["c1"]) == {}
     assert store.traffic.commit([finished("c1", result=b"2")]) == {"c1"}
     assert store.traffic.result("c1").body == b"2"

@@ -13,7 +13,15 @@ from flowctl.model.ids import CallId, RunId
 from flowctl.model.messages import Failure
 from flowctl.model.states import CallStatus
 from flowctl.model.timing import CallTimes
-from flowctl.services import calls, cancellations, canvases, queued, recipes, replies, sockets
+from flowctl.services import (
+    calls,
+    cancellations,
+    canvases,
+    missing_calls,
+    queued,
+    recipes,
+    sockets,
+)
 from flowctl.services.calls import Payload
 from flowctl.services.control import Control
 from flowctl.services.replies import PendingCall, Requester
@@ -177,7 +185,7 @@ def test_skipped_positions_are_no_failure(control: Control, error: str) -> None:
 def test_a_call_that_was_cancelled_in_its_queue_ends(
     control: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(replies, "_GRACE", 0.0)
+    monkeypatch.setattr(missing_calls, "CANCELLED_WITHIN", 0.0)
     pending = sent(control)
     assert pending.poll(control) is None
     cancellations.cancel(control, pending.ids[0])
