@@ -92,11 +92,6 @@ class Outbox(Repository):
         return [_message(queue, outgoing) for queue, outgoing in rows]
 
     @idempotent_writing
-    def post(self, messages: Sequence[Outgoing]) -> None:
-        """Add messages, which the scheduler publishes a few seconds later."""
-        put(self.database, [(outgoing.message.id, outgoing) for outgoing in messages])
-
-    @idempotent_writing
     def sent(self, messages: Sequence[Outgoing]) -> None:
         """Delete messages that the broker has confirmed."""
         forget(self.database, messages)

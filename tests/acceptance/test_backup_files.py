@@ -74,7 +74,8 @@ def test_content_is_deleted_only_on_request(fresh: Command, backup: Path) -> Non
         fresh.ok("restore", str(backup), "--replace", "-y")
     assert fresh.ok("ls", "processors", "-o", "jsonl").json["name"] == "price"
     # The scheduler sends the messages of the backup; those of the former queues are deleted.
-    assert fresh.ok("queue", "peek", "price.total", "-o", "json").json["items"] == []
+    (delayed,) = fresh.ok("queue", "peek", "price.total", "-o", "json").json["items"]
+    assert (delayed["body"], bool(delayed["delayed_until"])) == (8, True)
 
 
 def test_messages_of_another_cluster_are_not_mixed_in(
