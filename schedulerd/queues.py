@@ -9,7 +9,7 @@ import logging
 from collections.abc import Mapping, Sequence
 
 from flowctl.broker.base import QueueSpec
-from flowctl.errors import QueueMismatch
+from flowctl.errors import ForeignQueue, QueueMismatch
 from flowctl.model.calls import Event
 from flowctl.services import renames
 from flowctl.services.control import Control
@@ -86,13 +86,15 @@ class QueueSync:
             return
         try:
             self._control.broker.declare(specs)
-        except QueueMismatch:
+        except (QueueMismatch, ForeignQueue):
             for spec in specs:
                 self._declare_one(spec, now)
 
     def _declare_one(self, spec: QueueSpec, now: float) -> None:
         try:
             self._control.broker.declare([spec])
+        except ForeignQueue as error:
+            log.warning("%s", error.message)  # the workers of its processor report it, too
         except QueueMismatch as error:
             if spec not in self._stuck:
                 self._stuck[spec] = (now, in_use(spec.name))

@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from flowctl.formatting import plural
 from flowctl.model.flow import NetworkSpec, ProcessorSpec
 from flowctl.model.placement import Fleet
 from flowctl.model.states import GONE
 from flowctl.planning.desired_concurrency import is_eligible, target_concurrency
+from flowctl.services import queues
 from flowctl.services.control import Control
 from flowctl.services.obstacles import Reason
 from flowctl.state.connections import LEAST_SPARE, TOO_MANY_REMEDY, of_daemons
 
 AT_BROKER = 3
 """Connections of a process to RabbitMQ: for publishing, consuming and administration."""
+_TIMEOUT = 5.0
 
 
 def warnings(control: Control, planned: Sequence[NetworkSpec]) -> list[str]:
@@ -54,14 +56,27 @@ def at_database(control: Control, planned: Sequence[NetworkSpec] = ()) -> Reason
     return Reason(what=f"{text}, so {waiting} may have to wait", remedy=TOO_MANY_REMEDY)
 
 
-def at_broker(control: Control, limit: int) -> Reason:
-    """Compare the need with a limit of RabbitMQ; there is a remedy if it is too low."""
+def at_broker(control: Control, management: str) -> Iterator[Reason]:
+    """Compare the need with each limit of the virtual host; there is a remedy if it is too low.
+
+    Raises:
+        Unavailable: the management API does not answer, or refuses this user.
+    """
+    from flowctl.broker.rabbit.management import RabbitAccounts
+
+    limits = RabbitAccounts(control.settings.broker, management, _TIMEOUT).limits()
     fleet = control.store.fleet.snapshot()
-    # One scheduler and one command.
-    needed = AT_BROKER * (most_workers(fleet) + _agents(fleet) + 2)
-    text = f"up to {needed} connections to RabbitMQ are needed; max-connections allows {limit}"
-    remedy = "raise the limit of the virtual host or user, or stop some processors"
-    return Reason(what=text, remedy=remedy if needed > limit else "")
+    needs = {
+        # With one scheduler and one command.
+        "connections": AT_BROKER * (most_workers(fleet) + _agents(fleet) + 2),
+        # With `flowctl.lost`.
+        "queues": len(queues.modelled(control)) + 1,
+    }
+    for noun, needed in needs.items():
+        if (limit := limits.get(f"max-{noun}")) is not None:
+            text = f"up to {needed} {noun} are needed at RabbitMQ; max-{noun} allows {limit}"
+            remedy = "raise the limit: rabbitmqctl set_vhost_limits"
+            yield Reason(what=text, remedy=remedy if needed > limit else "")
 
 
 def most_workers(fleet: Fleet, planned: Sequence[NetworkSpec] = ()) -> int:

@@ -12,13 +12,14 @@ _NEW = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -node
 
 
 class Authority:
-    """An authority with its files in a new folder."""
+    """An authority with its files in a new folder; a plain one lacks the extension for key usage."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, *, is_plain: bool = False) -> None:
         need(shutil.which("openssl") is not None, "openssl")
         folder.mkdir()
         self._folder = folder
-        self.certificate, self._key = self._make(folder.name, "keyUsage=keyCertSign")
+        extensions = () if is_plain else ("keyUsage=keyCertSign",)
+        self.certificate, self._key = self._make(folder.name, *extensions)
 
     def issue(self, name: str) -> tuple[Path, Path]:
         """Return a certificate for a client, or for a server at 127.0.0.1, and its key."""

@@ -6,6 +6,7 @@ input closes and it kills the node and its epmd and removes the folder.
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import shutil
@@ -156,6 +157,13 @@ class RabbitServer:
     def limit_memory(self, most: str) -> None:
         """Have the node raise its alarm where it uses more than that."""
         self._call(f'vm_memory_monitor set_vm_memory_high_watermark [{{absolute, "{most}"}}]')
+
+    def limit_host(self, limits: str) -> None:
+        """Set the limits of the virtual host in use from a JSON object."""
+        host = f'<<"{self._host or "/"}">>'
+        self._evaluate(
+            f'ok = rabbit_vhost_limit:parse_set({host}, {json.dumps(limits)}, <<"tests">>)'
+        )
 
     def permit(self, user: str, *, configure: str, write: str, read: str) -> str:
         """Let a user do what these patterns allow; return the user's URL. A new one is made."""

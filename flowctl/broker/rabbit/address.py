@@ -51,6 +51,12 @@ def tls_files(url: str) -> tuple[bool | str, tuple[str, str] | None]:
     return _is_verified(tls) and (tls.get("ca") or system.cafile or system.capath or True), own
 
 
+def sets_verification(url: str) -> bool:
+    """Return whether a URL names an authority, or says whether to verify the server."""
+    options = parse_qsl(url.partition("?")[2])
+    return any(_TLS.get(option) in {"ca", "verify"} for option, _ in options)
+
+
 def _is_verified(tls: Mapping[str, str]) -> bool:
     """Return whether the certificate of the server is verified: always, unless the URL forbids it."""
     return tls.get("verify", "").lower() not in _UNVERIFIED

@@ -1,0 +1,61 @@
+"""Distinguishes queues of flowctl from those of other applications with the same names.
+
+AMQP cannot read the arguments of a queue, but the refusal of a declaration names the first one that differs.
+"""
+
+from __future__ import annotations
+
+import re
+
+from pika.exceptions import ChannelClosedByBroker
+
+from flowctl.broker.base import QueueSpec
+from flowctl.broker.rabbit.arguments import DELAY, queue_arguments
+from flowctl.broker.rabbit.channel_script import Script, declare_queue
+from flowctl.broker.rabbit.connection import is_other
+from flowctl.errors import ForeignQueue
+
+_VARIABLE = {
+    "x-message-ttl": int,
+    "x-max-length": int,
+    "x-overflow": str,
+    "x-dead-letter-exchange": str,
+    "x-dead-letter-routing-key": str,
+    "x-dead-letter-strategy": str,
+}
+"""The arguments in which queues of flowctl differ from each other."""
+_DIFFERENCE = re.compile(
+    r"inequivalent arg '(?P<name>[^']+)'.* but current is (?:none|(?:the value )?'(?P<value>[^']*)')"
+)
+
+
+def is_foreign(queue: str) -> Script[bool]:
+    """Return whether an existing queue has arguments that flowctl gives to none."""
+    if queue.startswith(DELAY):
+        return False
+    arguments = queue_arguments(QueueSpec(name=queue))
+    for _ in range(len(_VARIABLE) + 1):
+        try:
+            yield declare_queue(queue, arguments)
+        except ChannelClosedByBroker as error:
+            # With long names, the broker cuts its message short.
+            found = _DIFFERENCE.search(error.reply_text) if is_other(error) else None
+            if found is None:
+                return False
+            name, value = found["name"], found["value"]
+            if name not in _VARIABLE:
+                return True
+            arguments = {key: known for key, known in arguments.items() if key != name}
+            arguments |= {} if value is None else {name: _VARIABLE[name](value)}
+        else:
+            return False
+    return False
+
+
+def foreign_queue(queue: str) -> ForeignQueue:
+    """Return the error for a queue that flowctl needs, but did not create."""
+    return ForeignQueue(
+        f'queue "{queue}" belongs to another application',
+        remedy="rename the network or the processor, give flowctl its own virtual host,"
+        " or delete that queue",
+    )
