@@ -21,7 +21,7 @@ from flowctl.cli.session import Session, session_of
 from flowctl.clock import SystemClock
 from flowctl.errors import InvalidInput
 from flowctl.formatting import plural, size
-from flowctl.services import backups
+from flowctl.services import backups, missing_credentials
 from flowctl.services.control import open_control
 from flowctl.settings import redact
 from flowctl.views import backups as view
@@ -121,6 +121,7 @@ def _restore(session: Session, stream: BinaryIO, name: str, *, replace: bool, ye
         if replace and (present := backups.content(control)):
             session.confirm(f"Delete {present} in {places}, and restore {name}?", yes=yes)
         loaded = backups.restore(control, stream, name, replace=replace, report=report)
+        missing = missing_credentials.warnings(control)
     counts = {
         "networks": loaded.rows["network"], "calls": loaded.rows["call"] - loaded.incomplete,
         "messages": loaded.rows["outbox"],
@@ -130,6 +131,8 @@ def _restore(session: Session, stream: BinaryIO, name: str, *, replace: bool, ye
     if loaded.incomplete:
         left = plural(loaded.incomplete, "call")
         say(session.flags, f"{left} began while the backup was made, and are not in it")
+    for warning in missing:
+        say(session.flags, f"warning: {warning}")
     say(session.flags, "next: start the scheduler and the agents; the scheduler sends the messages")
 
 

@@ -19,7 +19,7 @@ from flowctl.cli.parameters import Yes
 from flowctl.cli.session import Session, session_of
 from flowctl.errors import InvalidInput
 from flowctl.formatting import plural
-from flowctl.services import database, distribution
+from flowctl.services import database, distribution, missing_credentials
 from flowctl.services.control import Control, open_control
 from flowctl.settings import redact
 from flowctl.views.table import VERSION, builtin
@@ -145,8 +145,11 @@ def load(
         closing(texts.lines(stream, name)) as lines,
     ):
         rows = database.load_dump(control, lines, name)
+        missing = missing_credentials.warnings(control)
     said = f"{sum(rows.values()):,} rows loaded: {plural(rows['network'], 'network')}, {plural(rows['call'], 'call')}"
     _told(session.flags, said, {"loaded": rows})
+    for warning in missing:
+        say(session.flags, f"warning: {warning}")
 
 
 @contextmanager

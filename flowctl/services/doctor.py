@@ -6,8 +6,10 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from datetime import timedelta
 from pathlib import Path
+from socket import gethostname
 from typing import Literal
 
 from msgspec import Struct
@@ -25,6 +27,7 @@ from flowctl.services import (
     distribution,
     fleet,
     local_daemons,
+    missing_credentials,
     obstacles,
     outdated_copies,
     queues,
@@ -72,6 +75,7 @@ def examine(control: Control, management: str | None = None) -> list[Finding]:
     ):
         found += _tried(_isolation, control, management)
         found += _tried(_policies, control, management)
+        found += _tried(_limits, control, management)
         found += _tried(_transactions, control)
     return found
 
@@ -243,6 +247,15 @@ def _policies(control: Control, management: str) -> Iterator[Finding]:
         yield Finding(check="policies", grade="ok", said="none limits the queues of flowctl")
 
 
+def _limits(control: Control, management: str) -> Iterator[Finding]:
+    """Check the limits of the virtual host, if this user can read them."""
+    if broker_policies.is_checkable(control, management):
+        with suppress(Unavailable):
+            yield from (
+                _finding("limits", one) for one in connections.at_broker(control, management)
+            )
+
+
 def _transactions(control: Control) -> Iterator[Finding]:
     for held in obstacles.held_events(control):
         yield Finding(check="transactions", grade="warn", said=held.what, remedy=held.remedy)
@@ -305,6 +318,16 @@ def _running_agents(control: Control) -> obstacles.Reason:
     return obstacles.Reason(what=text, remedy="" if running else obstacles.NO_AGENT.remedy)
 
 
+def _credentials(control: Control) -> Iterator[Finding]:
+    """Name missing passwords, and missing keys unless all running agents are on other hosts."""
+    for found in missing_credentials.passwords(control):
+        yield _finding("passwords", found)
+    running = {agent.node for agent in fleet.agents(control) if agent.status is AgentStatus.RUNNING}
+    hosts = {node.hostname for node in fleet.nodes(control) if node.name in running}
+    if not hosts or gethostname() in hosts:
+        yield from (_finding("secrets", found) for found in missing_credentials.keys(control))
+
+
 def _containers(control: Control) -> Iterator[Finding]:
     """Name the agents whose host has podman, but whose systemd unit does not allow it."""
     agents = [agent for agent in fleet.agents(control) if agent.status not in GONE]
@@ -362,10 +385,21 @@ _CHECKS = (
     _rights,
     _pair,
     _daemons,
+    _credentials,
     _containers,
     _versions,
     _copies,
     _clock,
 )
 _SERVERS = ("database", "broker")
-_IN_DATABASE = (_connections, _rights, _pair, _daemons, _containers, _versions, _copies, _clock)
+_IN_DATABASE = (
+    _connections,
+    _rights,
+    _pair,
+    _daemons,
+    _credentials,
+    _containers,
+    _versions,
+    _copies,
+    _clock,
+)

@@ -19,6 +19,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from functools import partial
 from pathlib import Path
+from socket import gethostname
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
@@ -31,7 +32,14 @@ from flowctl.errors import BrokerDenied, Conflict, Denied, FlowError, Refused, S
 from flowctl.formatting import first_of
 from flowctl.model.access import DAEMONS, Right, Role
 from flowctl.planning import host_install as plans
-from flowctl.services import accounts, change_log, contexts, host_install, host_logins
+from flowctl.services import (
+    accounts,
+    change_log,
+    contexts,
+    host_install,
+    host_logins,
+    local_daemons,
+)
 from flowctl.services.addresses import Address
 from flowctl.services.control import Control
 from flowctl.services.host_install import HostOutcome
@@ -125,12 +133,14 @@ class PasswordChange:
                 remedy="repair the hosts and try again, or lock them out with --force",
             )
         reached = {outcome.agent for outcome in outcomes if outcome.done != UNUSED}
-        if not reached:
+        local = self._local_daemons()
+        if not reached and not local:
             raise Refused(
-                f"no host uses {' or '.join(self.logins)}",
+                f"no host and no daemon of `flowctl up` uses {' or '.join(self.logins)}",
                 remedy="name the hosts, or the account of their daemons with --account",
             )
-        if others := [name for name, host in self._daemons() if host not in reached]:
+        unreached = {name for name, host in self._daemons() if host not in reached}
+        if others := sorted(unreached - local):
             raise Refused(
                 f"{first_of(others)} would be locked out: not on one of these hosts",
                 remedy="name all hosts, remove old agents with `flowctl agent rm`, or use --force",
@@ -183,6 +193,16 @@ class PasswordChange:
                 f"{self._account} is not an account of daemons",
                 remedy=f"flowctl user passwd {self._account}",
             )
+
+    def _local_daemons(self) -> set[str]:
+        """Return the daemons of `flowctl up` with these logins: they read the passwords of this machine."""
+        if self._account:
+            return set()  # its passwords are not kept here
+        return {
+            f"agent {member.name}" if member.program == "agentd" else f"scheduler {gethostname()}"
+            for member in local_daemons.alive(self._control.settings.paths)
+            if set(self.logins) <= set(member.logins)
+        }
 
     def _daemons(self) -> Iterator[tuple[str, str]]:
         """Yield the daemons that may use the logins, with their hosts; waiting schedulers are unknown."""

@@ -16,8 +16,9 @@ import msgspec
 from flowctl.errors import Refused
 from flowctl.model.naming import DEAD, TRASH
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.state import restoring
+from flowctl.state import restored_roles, restoring
 from flowctl.state.bulk_sql import look_up
+from flowctl.state.database import reading
 from flowctl.state.drivers import Mode
 from flowctl.state.dump_format import FORMAT, DumpReader, End, Header, TableHeader
 from flowctl.state.fields import BytesColumn
@@ -102,6 +103,11 @@ class Dumps(SentMessages):
         self.database.driver.create()
         loading = _Loading(self, DumpReader(lines, name), replace=replace, check=check)
         return self.database.run(loading.load, Mode.WRITE)
+
+    @reading
+    def accounts_without_password(self) -> set[str]:
+        """Return the names of restored accounts whose password was not set since."""
+        return restored_roles.without_password(self.database)
 
     def _dump(
         self, write: Callable[[bytes], object], header: Header, messages: MessageSpool | None
@@ -204,6 +210,7 @@ class _Loading:
                 self._refuse_content()
             elif self._schema.own_tables():
                 former = restoring.last_numbers(self._database)
+            roles = restored_roles.existing(self._database)
             self._schema.drop()
             self._schema.migrate_to(header.schema)
             self._load_tables()
@@ -214,6 +221,7 @@ class _Loading:
                 incomplete = restoring.release(self._database, header.at)
             if former:
                 restoring.continue_after(self._database, former)
+            restored_roles.record_new(self._database, roles)
             self._check_content()
         return Loaded(header=header, rows=self._rows, incomplete=incomplete)
 
