@@ -126,7 +126,9 @@ def _read_queues(control: Control, messages: MessageSpool, report: Progress) -> 
         return  # its file also contains what workers have received
     workers = WorkerSurvey(control, report)
     workers.ask()
-    _wait_for_calls(control, messages, report)
+    if not workers.have_all_answered():
+        _wait_for_calls(control, messages, report)
+    report("reading queues again")
     # Queues without a consumer too: workers cancel theirs while all of their executors are in long calls.
     _copy(control, names, messages, report)
     workers.complete(names, lambda some: _copy(control, some, messages, report), messages.contains)

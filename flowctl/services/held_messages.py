@@ -18,6 +18,7 @@ from collections.abc import Callable, Collection
 from flowctl.errors import TimedOut
 from flowctl.formatting import plural
 from flowctl.model.held_messages import HeldReport
+from flowctl.model.reports import process_name
 from flowctl.services.control import Control
 from flowctl.services.waiting import ConditionState, until
 
@@ -57,6 +58,11 @@ class WorkerSurvey:
             if not answer.is_complete:
                 unknown.update(answer.queues)
         return returned, unknown
+
+    def have_all_answered(self) -> bool:
+        """Return whether all workers answered the last request: those of the first release do not."""
+        workers = self._control.store.fleet.workers()
+        return all(process_name(worker.name, worker.pid) in self._queues for worker in workers)
 
     def complete(
         self,

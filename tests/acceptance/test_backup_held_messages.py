@@ -82,7 +82,7 @@ def test_a_message_that_is_held_all_the_time(net: Stage) -> None:
 
 
 def test_a_message_that_is_held_only_while_the_queue_is_read(net: Stage) -> None:
-    steps = [("asking", lambda: pause(net)), ("running call", lambda: resume(net))]
+    steps = [("asking", lambda: pause(net)), ("again", lambda: resume(net))]
     assert back_up(net, *steps, ("asking", lambda: pause(net))) == {QUEUE: 1}
 
 
@@ -106,5 +106,5 @@ def test_a_message_whose_worker_dies_after_the_queue_was_read(net: Stage) -> Non
         net.say("pause", "slow")  # the next worker must not run the call
         worker.kill()
 
-    steps = [("asking", lambda: pause(net)), ("running call", lambda: resume(net))]
+    steps = [("asking", lambda: pause(net)), ("again", lambda: resume(net))]
     assert back_up(net, *steps, ("asking", kill)) == {QUEUE: 1}
