@@ -8,7 +8,7 @@ PROCESSES := 4
 # Where PYTHONDONTWRITEBYTECODE is set, each process would compile edited files again.
 COMPILE = @$(PY) -m compileall -q flowctl agentd schedulerd
 
-.PHONY: help demo test test-fast test-lowest test-servers check format bench figures chaos faults install screens servers versions clean
+.PHONY: help demo test test-fast test-lowest test-newest test-servers check format bench figures chaos faults install screens servers versions clean
 .DEFAULT_GOAL := help
 
 help:  ## List the targets
@@ -47,6 +47,22 @@ $(VENV)-lowest/.installed: pyproject.toml .ci/venv
 
 test-lowest: $(VENV)-lowest/.installed  ## Run the unit tests with the oldest supported packages
 	$(VENV)-lowest/bin/python -m pytest -q -n $(PROCESSES) tests/unit
+
+NEWEST := $(VENV)-newest
+# Under Python 3.15, hypothesis warns of its own random generator.
+NEWEST_PYTEST = SERVER_PROGRAMS=$(CURDIR)/$(NEWEST)-programs $(NEWEST)/bin/python -m pytest -q -n $(PROCESSES) --dist loadfile \
+	-W 'ignore:It looks like `register_random`'
+NEWEST_ACCEPTANCE := $(patsubst %,tests/acceptance/test_%.py,accounts administration backups broker_limits canvas client idle)
+NEWEST_TESTS := $(NEWEST_ACCEPTANCE) tests/conformance
+
+# The second run omits the tests that do not use Postgres.
+test-newest: servers  ## Test with the newest Python, RabbitMQ and Postgres of conda-forge; needs micromamba
+	@sh .ci/newest $(NEWEST)
+	@status=0; \
+	POSTGRES_ACCESS=owner $(NEWEST_PYTEST) $(NEWEST_TESTS) tests/acceptance/test_user_code.py \
+		tests/integration/test_connection_limits.py tests/integration/test_managed_broker.py || status=1; \
+	POSTGRES_ACCESS=pooled $(NEWEST_PYTEST) $(NEWEST_TESTS) -k 'not test_broker_ and not sqlite and not [embedded' || status=1; \
+	exit $$status
 
 test-servers: $(VENV)/.installed-dev servers  ## The tests with daemons, servers and containers
 	$(COMPILE)
@@ -92,4 +108,4 @@ format: $(VENV)/.installed-dev  ## Format the code
 	$(BIN)/ruff check --fix .
 
 clean:  ## Remove generated files
-	rm -rf $(VENV) $(VENV)-lowest build dist *.egg-info .mypy_cache .ruff_cache .pytest_cache .import_linter_cache
+	rm -rf $(VENV) $(VENV)-lowest $(NEWEST) $(NEWEST)-programs build dist *.egg-info .mypy_cache .ruff_cache .pytest_cache .import_linter_cache

@@ -18,8 +18,8 @@ class Support(Struct, frozen=True, kw_only=True):
 
 
 PRODUCTS = {
-    "Postgres": Support(oldest=(13, 0), tested=(17, 0)),
-    "RabbitMQ": Support(oldest=(3, 10), tested=(4, 0)),
+    "Postgres": Support(oldest=(13, 0), tested=(18, 0)),
+    "RabbitMQ": Support(oldest=(3, 10), tested=(4, 2)),
     "SQLite": Support(oldest=OLDEST, tested=(3, 46)),
     "systemd": Support(oldest=(247, 0), tested=(257, 0)),
 }
@@ -48,7 +48,7 @@ def find_release(text: str) -> Release | None:
     """Return the product and version that a server's description begins with or contains.
 
     >>> find_release("Postgres 15.18, database db, schema 14").range
-    'supported from 13, tested up to 17'
+    'supported from 13, tested up to 18'
     >>> find_release("RabbitMQ 3.9.2, cluster a").is_supported
     False
     """
