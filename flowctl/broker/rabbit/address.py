@@ -67,12 +67,6 @@ def _tls_options(url: str) -> dict[str, str]:
     return {_TLS[option]: value for option, value in options if option in _TLS}
 
 
-def sets_verification(url: str) -> bool:
-    """Return whether a URL names an authority, or says whether to verify the server."""
-    options = parse_qsl(url.partition("?")[2])
-    return any(_TLS.get(option) in {"ca", "verify"} for option, _ in options)
-
-
 def _is_verified(tls: Mapping[str, str]) -> bool:
     """Return whether the certificate of the server is verified: always, unless the URL forbids it."""
     return tls.get("verify", "").lower() not in _UNVERIFIED
