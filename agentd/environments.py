@@ -11,6 +11,7 @@ import hashlib
 import importlib.util
 import os
 import platform
+import re
 import shutil
 import sys
 from collections.abc import Callable, Mapping
@@ -40,6 +41,8 @@ from flowctl.recipe import requirements
 from flowctl.settings import Settings, load
 
 INSTALL_SECONDS = 1200.0
+_DIGEST = re.compile("[0-9a-f]{24}")
+"""The beginning of all names that agents give in the cache, which may be a folder with other content."""
 KEEP_UNUSED = 7 * 24 * 3600.0
 """Seconds for which an unused environment is kept."""
 _SHEBANG_BYTES = 1 << 20
@@ -122,6 +125,8 @@ def prune(
     before = now - KEEP_UNUSED
     needed: set[str] = set()
     for record in sorted((cache / "uses").glob("*.json")):
+        if not _DIGEST.match(record.name):
+            continue
         if record.stem in keep:
             os.utime(record, (now, now))
         if record.stat().st_mtime >= before:
@@ -317,11 +322,12 @@ def _prune_folder(room: Path, needed: set[str], before: float, clock: Clock) -> 
         return []
     removed = []
     for work, target in unfinished_builds(room):
-        if not is_locked(target):
+        if _DIGEST.match(work.name) and not is_locked(target):
             shutil.rmtree(work, ignore_errors=True)
             removed.append(work.name)
     for folder in sorted(room.iterdir()):
-        if folder.is_dir() and ".tmp-" not in folder.name and folder.name not in needed:
+        is_own = _DIGEST.match(folder.name) and ".tmp-" not in folder.name
+        if is_own and folder.is_dir() and folder.name not in needed:
             removed += _remove(folder, before, clock)
     return removed
 

@@ -222,6 +222,10 @@ class QueueMismatch(FlowError):
     """A queue exists with arguments that differ from the expected ones."""
 
 
+class ForeignQueue(Conflict):
+    """Another application has a queue with the name of one that flowctl needs."""
+
+
 class CallFailed(FlowError):
     """The call failed.
 

@@ -19,7 +19,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from flowctl import decoding
+from flowctl import decoding, passwords
 from flowctl.clock import Clock
 from flowctl.errors import Conflict, Refused, TimedOut
 from flowctl.model.states import ALIVE, Desired
@@ -47,6 +47,8 @@ class Member(msgspec.Struct, frozen=True, kw_only=True):
     log: str
     options: tuple[str, ...] = ()
     """Its command-line options."""
+    logins: tuple[str, ...] = ()
+    """The users and servers in its URLs, without passwords."""
 
 
 def offered() -> int:
@@ -239,7 +241,10 @@ def _spawn(settings: Settings, member: Member, *, detached: bool) -> Member:
         )
     # The child is followed by pid and start time; Popen's own bookkeeping would warn at exit.
     child.returncode = 0
-    return msgspec.structs.replace(member, pid=child.pid, started=start_of(child.pid), log=str(log))
+    logins = tuple(map(passwords.login_of, (settings.state, settings.broker)))
+    return msgspec.structs.replace(
+        member, pid=child.pid, started=start_of(child.pid), log=str(log), logins=logins
+    )
 
 
 def _end_with_parent() -> None:

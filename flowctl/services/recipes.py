@@ -26,7 +26,7 @@ from flowctl.model.flow import Network, NetworkSpec, PlugSpec
 from flowctl.model.summaries import AffectedWork
 from flowctl.recipe.diff import Changes, diff
 from flowctl.recipe.renames import renames as renames_in
-from flowctl.services import affected, change_log, operating_state, renames
+from flowctl.services import affected, change_log, foreign_queues, operating_state, renames
 from flowctl.services.control import Control
 from flowctl.services.host_limits import usable_cpus
 from flowctl.services.pinned_containers import check_engines
@@ -296,10 +296,11 @@ def apply(control: Control, planned: Plan, action: str = "apply") -> Network:
 
 
 def check(control: Control, planned: Plan) -> None:
-    """Refuse a plan without the rights for it, or with a container that its agent cannot run."""
+    """Refuse a plan without the rights for it, with a container that its agent cannot run, or with a foreign queue."""
     control.may_write(Right.DEVELOP, planned.changes.network)
     check_links(control, planned.changes)
     check_engines(control, planned.recipe.spec)
+    foreign_queues.check(control, planned.changes)
 
 
 def check_links(control: Control, changes: Changes) -> None:

@@ -67,18 +67,6 @@ def test_it_says_what_it_is_without_the_password(broker: RabbitBroker) -> None:
     assert PASSWORD not in line
 
 
-def test_a_classic_queue_in_the_way_is_told_with_the_way_out(
-    broker: RabbitBroker, raw: Any
-) -> None:
-    name = f"test.classic.{new_id()[:8]}"
-    raw.queue_declare(name, durable=True)
-    with pytest.raises(QueueMismatch, match="x-queue-type") as caught:
-        broker.declare([QueueSpec(name=name)])
-    assert "delete" in caught.value.remedy
-    assert broker.check()
-    raw.queue_delete(name)
-
-
 def test_another_length_is_a_mismatch(broker: RabbitBroker, queue: str) -> None:
     with pytest.raises(QueueMismatch, match="x-max-length"):
         broker.declare([QueueSpec(name=queue, max_length=3)])

@@ -22,6 +22,7 @@ from flowctl.broker.rabbit.arguments import refusal
 from flowctl.broker.rabbit.channel_script import Script, Step, fetch, passive, pause
 from flowctl.broker.rabbit.codec import Delivered
 from flowctl.broker.rabbit.connection import is_missing
+from flowctl.broker.rabbit.ownership import is_foreign
 from flowctl.broker.rabbit.read import readable_message
 from flowctl.errors import NotFound, PublishFailed
 from flowctl.model.messages import Message
@@ -96,7 +97,7 @@ def purge(queue: str) -> Script[int]:
 
 
 def delete(queue: str, *, if_empty: bool) -> Script[bool]:
-    """Delete a queue; False if it is missing, or has ready messages and `if_empty` is set.
+    """Delete a queue; False if it is missing or another application's, or has ready messages and `if_empty` is set.
 
     Quorum queues do not support `if-empty` (the broker would close the connection), so the depth is
     read first; a message that arrives in between is lost with the queue.
@@ -105,7 +106,7 @@ def delete(queue: str, *, if_empty: bool) -> Script[bool]:
         ready = yield from _ready(queue)
     except NotFound:
         return False
-    if ready and if_empty:
+    if (ready and if_empty) or (yield from is_foreign(queue)):
         return False
     yield lambda channel, callback: channel.queue_delete(queue, callback=callback)
     return True

@@ -207,6 +207,11 @@ class RabbitAccounts:
         )
         return [policy_of(row["name"], row.get("arguments") or {}, *kinds) for row in rows or []]
 
+    def limits(self) -> dict[str, int]:
+        """Return the limits of the virtual host, such as `max-queues`."""
+        rows = self._ask("GET", "vhost-limits", self._vhost) or []
+        return {name: value for row in rows for name, value in row["value"].items() if value >= 0}
+
     def _put_user(self, name: str, login: dict[str, str], tags: list[str]) -> None:
         self._ask("PUT", "users", name, json={**login, "tags": ",".join(tags)})
 

@@ -31,6 +31,8 @@ from flowctl.broker.rabbit.channel_script import (
     pause,
 )
 from flowctl.broker.rabbit.connection import is_missing, is_other
+from flowctl.broker.rabbit.ownership import foreign_queue, is_foreign
+from flowctl.errors import FlowError
 
 REGISTERED_AFTER = 1.5
 """Seconds after which RabbitMQ has reliably saved the name of a new quorum queue.
@@ -64,25 +66,34 @@ def declare(specs: Sequence[QueueSpec], *, by_network: bool = False) -> Script[N
 
     Raises:
         QueueMismatch: one exists with other arguments; all others were declared.
+        ForeignQueue: one belongs to another application; all others were declared.
     """
     for exchange in sorted({network_exchange(spec.name) for spec in specs}):
         yield from _network_exchange(exchange, by_network=by_network)
     fresh = False if by_network else (yield from _due())
-    other: list[tuple[str, ChannelClosedByBroker]] = []
+    errors: list[FlowError] = []
     for spec in specs:
         try:
             fresh |= yield from _create_or_keep(spec)
         except ChannelClosedByBroker as error:
             if by_network and error.reply_code == REFUSED and (yield from _appears(spec.name)):
                 continue
-            if not is_other(error):
-                raise refusal(spec.name, error.reply_code, error.reply_text) from error
-            other.append((spec.name, error))
+            if (yield from _is_foreign(spec.name, error)):
+                errors.insert(0, foreign_queue(spec.name))
+                continue
+            errors.append(mismatch(spec.name, error.reply_text))
         yield from _bind(spec.name, by_network=by_network)
     if fresh:
         yield pause(REGISTERED_AFTER)
-    for name, cause in other:
-        raise mismatch(name, cause.reply_text) from cause
+    if errors:
+        raise errors[0]
+
+
+def _is_foreign(queue: str, error: ChannelClosedByBroker) -> Script[bool]:
+    """Return whether a queue with other arguments is another application's; raise other refusals."""
+    if not is_other(error):
+        raise refusal(queue, error.reply_code, error.reply_text) from error
+    return (yield from is_foreign(queue))
 
 
 def ensure(queue: str, spec: QueueSpec | None, *, cancelled: bool = False) -> Script[bool]:

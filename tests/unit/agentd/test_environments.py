@@ -265,9 +265,9 @@ class Later:
 
 def test_pruning_keeps_what_is_used_and_what_is_young(settings: Settings, package: str) -> None:
     built = build(assignment(package), settings=settings)
-    half = settings.paths.cache / "venvs" / "half.tmp-1"
+    half = settings.paths.cache / "venvs" / f"{24 * 'a'}.tmp-1"
     half.mkdir()
-    assert prune(set(), settings=settings) == ["half.tmp-1"]
+    assert prune(set(), settings=settings) == [f"{24 * 'a'}.tmp-1"]
     later = Later(timedelta(days=8))
     assert prune({built.key}, settings=settings, clock=later) == []
     assert prune(set(), settings=settings, clock=later) == []  # an agent that shares the cache
@@ -324,3 +324,14 @@ def test_uv_is_found_beside_us_or_on_the_path(monkeypatch: pytest.MonkeyPatch) -
     assert environments._find_uv() == "/opt/uv"
     monkeypatch.undo()
     assert environments._base_python() == sys._base_executable  # type: ignore[attr-defined]
+
+
+def test_other_content_of_the_cache_folder_is_not_pruned(settings: Settings) -> None:
+    files = [
+        settings.paths.cache / name for name in ("git/thesis/a", "venvs/ml.tmp-1/a", "uses/a.json")
+    ]
+    for file in files:
+        file.parent.mkdir(parents=True)
+        file.touch()
+    assert prune(set(), settings=settings, clock=Later(timedelta(days=800))) == []
+    assert all(file.exists() for file in files)
