@@ -57,7 +57,11 @@ def backup(
         gzip.GzipFile("", "wb", _LEVEL, stream, mtime=0) as packed,
     ):
         rows = backups.write(control, packed.write, report)
-    counts = {"networks": rows["network"], "calls": rows["call"], "messages": rows["outbox"]}
+    counts = {
+        "networks": rows["network"],
+        "calls": rows["call"],
+        "messages": backups.message_count(rows),
+    }
     said = ", ".join(plural(count, noun[:-1]) for noun, count in counts.items())
     if file == "-":
         say(session.flags, f"backup written: {said}")
@@ -124,7 +128,7 @@ def _restore(session: Session, stream: BinaryIO, name: str, *, replace: bool, ye
         missing = missing_credentials.warnings(control)
     counts = {
         "networks": loaded.rows["network"], "calls": loaded.rows["call"] - loaded.incomplete,
-        "messages": loaded.rows["outbox"],
+        "messages": backups.message_count(loaded.rows),
     }  # fmt: skip
     said = ", ".join(plural(count, noun[:-1]) for noun, count in counts.items())
     show_done(session.flags, "backup", name, f"{name} restored: {said}", counts)

@@ -19,7 +19,7 @@ import os
 import threading
 import zlib
 from collections import Counter
-from collections.abc import Callable, Collection, Generator, Iterator
+from collections.abc import Callable, Collection, Generator, Iterator, Mapping
 from contextlib import closing, contextmanager
 from datetime import timedelta
 from typing import Any, BinaryIO
@@ -48,6 +48,7 @@ PATIENCE = 900.0
 """Seconds to wait for running calls; a worker stores the message of a call after five minutes."""
 _SKEW = timedelta(seconds=5)
 """Maximum difference between the clocks of hosts."""
+_MESSAGE_TABLES = ("outbox", "timer")
 
 Progress = Callable[[str], object]
 
@@ -61,6 +62,11 @@ class Contents(Struct, frozen=True, kw_only=True):
     networks: tuple[str, ...]
     messages: dict[str, int]
     """The number of messages by queue."""
+
+
+def message_count(rows: Mapping[str, int]) -> int:
+    """Return the number of messages in a backup with these numbers of rows by table."""
+    return sum(rows.get(table, 0) for table in _MESSAGE_TABLES)
 
 
 def write(control: Control, put: Callable[[bytes], object], report: Progress) -> dict[str, int]:
@@ -235,11 +241,14 @@ def content(control: Control) -> str:
     _refuse_daemons(control)  # their workers get no messages while queues are read
     networks = plural(len(control.store.flows.networks()), "network")
     calls = plural(control.store.traffic.call_count(CallFilter()), "call")
-    return f"{networks}, {calls} and {plural(_waiting(control).total(), 'message')}"
+    messages = _waiting(control).total() + sum(
+        control.store.timers.counts(_queues(control)).values()
+    )
+    return f"{networks}, {calls} and {plural(messages, 'message')}"
 
 
 def _waiting(control: Control) -> Counter[str]:
-    """Return the number of messages in each queue, including delayed ones."""
+    """Return the number of messages in each queue of the broker."""
     found: Counter[str] = Counter()
     control.broker.export(_queues(control), lambda some: found.update(copy.queue for copy in some))
     return found
@@ -277,7 +286,10 @@ def contents(stream: BinaryIO, name: str) -> Contents:
         header, line = reader.header(), reader.next()
         while not line.startswith('{"rows"'):
             part = reader.read(line, TableHeader)
-            shown = {"network": ("name", networks.append), "outbox": ("queue", _adder(messages))}
+            shown = {
+                "network": ("name", networks.append),
+                **dict.fromkeys(_MESSAGE_TABLES, ("queue", _adder(messages))),
+            }
             column, add = shown.get(part.table, ("", None))
             while (line := reader.next()).startswith("["):
                 counts[part.table] += 1
