@@ -19,7 +19,7 @@ from flowctl.errors import Conflict, FlowError, SchemaMismatch, StateUnavailable
 from flowctl.services import database
 from flowctl.services.control import Control
 from flowctl.systemd import READY, STOPPING, WATCHDOG, notify, status
-from schedulerd import outbox
+from schedulerd import outbox, unrun_calls
 from schedulerd.leader import Leadership
 from schedulerd.leader_sign import LeaderSign
 from schedulerd.leader_tasks import LeaderTasks
@@ -32,7 +32,7 @@ log = logging.getLogger(__name__)
 
 LEASE, SCHEDULES, QUEUES, REQUESTS, TIMERS = "lease", "schedules", "queues", "requests", "timers"
 """Threads that determine the time of their next run themselves."""
-PROMPT, SLOW, OLD = "prompt", "slow", "old"
+PROMPT, SLOW, OLD, UNRUN = "prompt", "slow", "old", "unrun"
 """Threads with periodic tasks."""
 
 BUSY_INTERVAL = 0.25
@@ -70,7 +70,7 @@ class Daemon:
         self._last_run: PlannerRun | None = None
         self._next_run = 0.0
         self._troubles: dict[str, str] = {}
-        self._timer = Timer((PROMPT, SLOW, OLD))
+        self._timer = Timer((PROMPT, SLOW, OLD, UNRUN))
         self._timer.alarm(self._renew_lease, thread=LEASE)
         self._sign = LeaderSign(control, self.leadership.term)
         if control.settings.shared:
@@ -232,6 +232,7 @@ class Daemon:
             (PROMPT, 2.0, "outbox", self._publish_unsent),
             (PROMPT, 5.0, "claims", lambda leader: leader.claims.reissue(now())),
             (SLOW, 5.0, "unattended", lambda _: control.store.traffic.reset_unattended()),
+            (UNRUN, unrun_calls.INTERVAL, "unrun calls", lambda leader: leader.unrun_calls.run()),
             (SLOW, policy.autoscale_every, "autoscale", self._rescale),
             (SLOW, policy.sample_every, "stats", lambda leader: leader.sampler.run(now())),
             (SLOW, policy.alerts_every, "alerts", lambda leader: leader.alert_monitor.run(now())),

@@ -16,6 +16,7 @@ from schedulerd.queue_requests import QueueRequests
 from schedulerd.queues import QueueSync
 from schedulerd.snapshot import SnapshotReader
 from schedulerd.stats import Sampler
+from schedulerd.unrun_calls import UnrunCalls
 
 
 class LeaderTasks:
@@ -32,6 +33,7 @@ class LeaderTasks:
         self.claims = LeasedCalls(control)
         self.timers = Dispatcher(control)
         self.cancelled_timers = CancelledTimers(control)
+        self.unrun_calls = UnrunCalls(control, self.flow_cache)
         self.queue_requests = QueueRequests(control)
         self.adaptors = Adaptors(control, term)
         self.sampler = Sampler(control, snapshots, term)

@@ -29,6 +29,7 @@ from flowctl.model.queue_requests import (
     size_of,
 )
 from flowctl.services import queue_contents, queues
+from flowctl.services.bulk_move import SLICE
 from flowctl.services.control import Control
 
 log = logging.getLogger(__name__)
@@ -144,9 +145,13 @@ class QueueRequests:
             case QueueAction.REMOVE:
                 return queue_contents.remove(control, queue, request.ids or ())
             case QueueAction.MOVE:
-                return queue_contents.move(
+                count = queue_contents.move(
                     control, queue, others[0], ids=request.ids, limit=request.limit
                 )
+                # A long queue is purged in several requests, and the trash is read after the last one.
+                if is_trash(others[0]) and (count < SLICE or not queues.waiting(control, [queue])):
+                    queue_contents.end_trashed(control, others[0])
+                return count
             case QueueAction.DELETE:
                 return sum(control.broker.delete(name) for name in request.queues)
             case QueueAction.EMPTY:

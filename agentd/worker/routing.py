@@ -17,26 +17,25 @@ from typing import Any
 import msgspec
 
 from agentd.worker.retries import next_attempt
-from flowctl import decoding
 from flowctl.broker.properties import check_body
 from flowctl.errors import TooLarge
 from flowctl.model.calls import Call, Event
 from flowctl.model.commits import Finished
 from flowctl.model.flow import Plug, PlugKind, Processor, Socket
-from flowctl.model.ids import child_call_id
 from flowctl.model.messages import Failure, Gather, Message, Outgoing
-from flowctl.model.naming import dead_queue, leaves_network, named_target
+from flowctl.model.naming import dead_queue, named_target
 from flowctl.model.nodes import UNMATCHED, ProcessorType
+from flowctl.model.plug_messages import (
+    ABSENT,
+    SKIPPED,
+    absences,
+    child_message,
+    failure_document,
+    substitute,
+)
 from flowctl.model.states import CallStatus
 
-ABSENT = "application/x-flowctl-absent"
-"""Content type of a message that announces that a position of a gather stays empty."""
 MAX_HOPS = 1000
-_MAX_INPUT = 64 * 1024
-"""Bytes of input included in a failure."""
-_SKIPPED = Failure(
-    type="skipped", message="no value for this position; the gather completes without it"
-)
 
 
 class CallOutput(msgspec.Struct):
@@ -137,7 +136,7 @@ def skip(route: Route, message: Message, at: datetime) -> Finished:
     """Return what is committed for a message that announces a missing value."""
     call = _call(route, message, CallStatus.CANCELLED, at, None)
     outgoing = tuple(_absent(route, message, message.gathers, set()))
-    call = msgspec.structs.replace(call, outputs=len(outgoing), failure=_SKIPPED)
+    call = msgspec.structs.replace(call, outputs=len(outgoing), failure=SKIPPED)
     return Finished(call=call, outgoing=outgoing)
 
 
@@ -188,7 +187,12 @@ def _send(
                 place = Gather(source.name, message.id, index, len(mine), source.id)
                 gathers = (*gathers, place)
             sent.append(
-                Outgoing(queue=plug.queue, message=_child(plug, message, index, output, gathers))
+                Outgoing(
+                    queue=plug.queue,
+                    message=child_message(
+                        plug, message, index, output.body, output.content_type, gathers
+                    ),
+                )
             )
     return sent
 
@@ -203,27 +207,6 @@ def _accepts(plug: Plug, output: CallOutput, routes: list[str] | None) -> bool:
     return routes is None or not names.isdisjoint(routes)
 
 
-def _child(
-    plug: Plug, message: Message, index: int, output: CallOutput, gathers: tuple[Gather, ...]
-) -> Message:
-    # Another network could have a plug, or a generator, of the same name.
-    is_link = leaves_network(plug.spec)
-    name = f"{plug.network}/{plug.name}" if is_link else plug.name
-    return Message(
-        id=child_call_id(message.id, name, index),
-        run_id=message.run_id,
-        body=output.body,
-        content_type=output.content_type,
-        parent=message.id,
-        plug=plug.name,
-        argument=plug.spec.argument,
-        hops=message.hops + 1,
-        gathers=() if is_link else gathers,
-        traceparent=message.traceparent,
-        due=message.due,
-    )
-
-
 def _inherited(message: Message, outcome: CallEnd) -> tuple[Gather, ...]:
     return message.gathers if outcome.gathers is None else outcome.gathers
 
@@ -232,15 +215,10 @@ def _absent(
     route: Route, message: Message, gathers: tuple[Gather, ...], used: set[str]
 ) -> list[Outgoing]:
     """Tell the gathers downstream that no value comes from here, so that they can complete."""
-    if not gathers:
-        return []
-    return [
-        Outgoing(
-            queue=plug.queue, message=_child(plug, message, 0, CallOutput(b"null", ABSENT), gathers)
-        )
-        for plug in route.outbound
-        if plug.name in route.gathering and plug.name not in used
-    ]
+    plugs = (
+        plug for plug in route.outbound if plug.name in route.gathering and plug.name not in used
+    )
+    return absences(plugs, message, gathers) if gathers else []
 
 
 def _retrying(
@@ -259,16 +237,19 @@ def _retrying(
 def _failed(route: Route, message: Message, outcome: CallEnd, received_at: datetime) -> Finished:
     failure = outcome.failure
     assert failure is not None
-    failure = _complete(failure, route, message)
+    failure = failure_document(failure, message, route.socket.name, route.worker)
     gathers = _inherited(message, outcome)
     plugs = [plug for plug in route.outbound if plug.spec.kind is PlugKind.ERROR]
     # Plugs of other networks report failures, but do not take the messages from the dead letters.
     is_dead = all(plug.network != route.network for plug in plugs)
     # Such a call can be retried and fail again, and each report needs a separate ID.
     number = int(outcome.finished_at.timestamp() * 1e6) if is_dead else 0
-    document = CallOutput(msgspec.json.encode(failure))
+    document = msgspec.json.encode(failure)
     sent = [
-        Outgoing(queue=plug.queue, message=_child(plug, message, number, document, gathers))
+        Outgoing(
+            queue=plug.queue,
+            message=child_message(plug, message, number, document, "application/json", gathers),
+        )
         for plug in plugs
     ]
     sent += _absent(route, message, gathers, set())
@@ -288,9 +269,14 @@ def _failed(route: Route, message: Message, outcome: CallEnd, received_at: datet
 def _cancelled(route: Route, message: Message, outcome: CallEnd, received_at: datetime) -> Finished:
     """Close a cancelled call: nothing is sent to error plugs or dead letters."""
     assert outcome.failure is not None
-    sent = _absent(route, message, _inherited(message, outcome), set())
+    if route.inbound and route.inbound.spec.gather and outcome.gathers is None:
+        # The value has not entered its gather, which would wait for it.
+        is_value = message.content_type != ABSENT
+        sent = [Outgoing(queue=route.queue, message=substitute(message))] if is_value else []
+    else:
+        sent = _absent(route, message, _inherited(message, outcome), set())
     call = _call(route, message, CallStatus.CANCELLED, received_at, outcome, outputs=len(sent))
-    failure = _complete(outcome.failure, route, message)
+    failure = failure_document(outcome.failure, message, route.socket.name, route.worker)
     return Finished(
         call=msgspec.structs.replace(call, failure=failure),
         outgoing=tuple(sent),
@@ -306,24 +292,6 @@ def _dead(queue: str, origin: str, message: Message, failure: Failure) -> Outgoi
         message=msgspec.structs.replace(
             message, reason=reason, origin=origin, again=False, scheduled=False
         ),
-    )
-
-
-def _complete(failure: Failure, route: Route, message: Message) -> Failure:
-    value: object = None
-    if len(message.body) <= _MAX_INPUT and message.content_type == "application/json":
-        try:
-            value = decoding.json_value(message.body)
-        except msgspec.DecodeError:
-            value = message.body.decode(errors="replace")
-    return msgspec.structs.replace(
-        failure,
-        socket=route.socket.name,
-        call_id=message.id,
-        run_id=message.run_id,
-        attempt=message.attempt,
-        worker=route.worker,
-        input=value,
     )
 
 

@@ -24,6 +24,7 @@ from flowctl.model.flow import Socket
 from flowctl.model.ids import CallId
 from flowctl.services import calls, cancellations, health, queued
 from flowctl.services.calls import Payload
+from flowctl.services.missing_calls import MissingCall
 from flowctl.services.replies import PendingCall
 from flowctl.services.results import RecordedCall
 
@@ -137,7 +138,8 @@ class Calls:
             try:
                 call = calls.find(control, call_id)
             except NotFound:
-                return None  # it is still queued, or never existed: nothing tells its network
+                # It is still queued, or never existed: nothing shows its network.
+                return MissingCall([call_id]).cancelled(control.limited(token), at_once=True)
             check(token, Right.READ, call.network)
             return RecordedCall(call.id).poll(control)
 

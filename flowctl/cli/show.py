@@ -224,7 +224,13 @@ def _sorted(which: Selection, sort: str) -> Selection:
 
 def _statuses(words: list[str], *, unfinished: bool) -> tuple[CallStatus, ...]:
     if unfinished:
-        return (CallStatus.RECEIVED, CallStatus.RUNNING, CallStatus.RETRYING, CallStatus.WAITING)
+        return (
+            CallStatus.QUEUED,
+            CallStatus.RECEIVED,
+            CallStatus.RUNNING,
+            CallStatus.RETRYING,
+            CallStatus.WAITING,
+        )
     known = {status.value: status for status in CallStatus}
     for word in words:
         if word not in known:

@@ -1,6 +1,7 @@
 """The content of queues as users see it: the messages at the broker, followed by the delayed ones.
 
 The functions are those of `Broker`. For accounts that may only publish, the scheduler calls them.
+Calls end when their messages are deleted, and are reopened when these return from the trash.
 """
 
 from __future__ import annotations
@@ -11,8 +12,10 @@ from contextlib import contextmanager
 from msgspec import structs
 
 from flowctl.broker.base import Depth
-from flowctl.errors import NotFound
+from flowctl.errors import NotFound, PublishFailed
 from flowctl.model.messages import Message
+from flowctl.model.naming import DEAD, is_trash
+from flowctl.services import unrun_calls
 from flowctl.services.control import Control
 
 PAGE = 500
@@ -72,6 +75,37 @@ def move(
         NotFound: one of the queues does not exist.
         PublishFailed: the target is full; only some messages were moved.
     """
+    if _is_requested(control) or not _is_return(control, source, target):
+        return _move(control, source, target, ids, limit)
+    # First, since workers of earlier releases drop the messages of calls that have ended.
+    pages = [peek(control, source, limit=limit)] if limit else browse(control, source)
+    control.store.traffic.restore(ids or [message.id for page in pages for message in page])
+    try:
+        return _move(control, source, target, ids, limit)
+    except (NotFound, PublishFailed):
+        if is_trash(source):
+            end_trashed(control, source)
+        raise
+
+
+def _is_return(control: Control, source: str, target: str) -> bool:
+    """Return whether messages move from the trash, or from a queue without a consumer, to wait again."""
+    if is_trash(target) or source.endswith(DEAD) or target.endswith(DEAD):
+        return False
+    flows, network = control.store.flows, source.partition(".")[0]
+    consumed = [socket.queue for socket in flows.sockets(network)] + [
+        plug.queue for plug in flows.plugs(network)
+    ]
+    return source not in consumed
+
+
+def end_trashed(control: Control, trash: str) -> None:
+    """End the calls of the messages that were moved to a queue of the trash."""
+    if not _is_requested(control):
+        unrun_calls.end_purged(control, trash, browse(control, trash))
+
+
+def _move(control: Control, source: str, target: str, ids: Sequence[str] | None, limit: int) -> int:
     count = 0
     with _unless_only_delayed(control, source):
         count = control.broker.move(source, target, ids=ids, limit=limit)
@@ -87,10 +121,13 @@ def purge(control: Control, queue: str) -> int:
     Raises:
         NotFound: there is no such queue.
     """
-    count = 0
+    count, found = 0, _without_bodies(control, queue)
     with _unless_only_delayed(control, queue):
         count = control.broker.purge(queue)
-    return count + _remove_delayed(control, queue)
+    count += _remove_delayed(control, queue)
+    # Workers may have received the first ones meanwhile.
+    unrun_calls.end_purged(control, queue, [found[max(0, len(found) - count) :]])
+    return count
 
 
 def remove(control: Control, queue: str, ids: Sequence[str]) -> int:
@@ -99,10 +136,16 @@ def remove(control: Control, queue: str, ids: Sequence[str]) -> int:
     Raises:
         NotFound: there is no such queue.
     """
-    count = 0
+    removed, found = [], _without_bodies(control, queue)
     with _unless_only_delayed(control, queue):
-        count = sum(control.broker.remove(queue, message_id) for message_id in ids)
-    return count + _remove_delayed(control, queue, ids)
+        removed = [message_id for message_id in ids if control.broker.remove(queue, message_id)]
+    count = len(removed) + _remove_delayed(control, queue, ids)
+    ready, named = set(removed), set(ids)
+    gone = [
+        message for message in found if message.id in (named if message.delayed_until else ready)
+    ]
+    unrun_calls.end_purged(control, queue, [gone])
+    return count
 
 
 def delete_all(control: Control, queues: Iterable[str]) -> int:
@@ -112,6 +155,16 @@ def delete_all(control: Control, queues: Iterable[str]) -> int:
     for name in control.store.timers.counts(names):
         _remove_delayed(control, name)
     return count
+
+
+def _without_bodies(control: Control, queue: str) -> list[Message]:
+    """Return the messages whose calls end if they are deleted from a queue; those in the trash have ended."""
+    if _is_requested(control) or is_trash(queue):
+        return []
+    pages = browse(control, queue)
+    return [
+        structs.replace(message, body=b"", content_type="") for page in pages for message in page
+    ]
 
 
 def _remove_delayed(control: Control, queue: str, ids: Sequence[str] | None = None) -> int:

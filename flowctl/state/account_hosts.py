@@ -20,7 +20,7 @@ HAS_FUNCTIONS = f"""{HOSTS} IS NULL OR EXISTS (
     WHERE place.network = task.network AND place.processor = task.processor AND ({reports("place.agent")})
 )"""
 """Functions are found on hosts to which their processor is deployed."""
-CONTINUED = "('received', 'waiting', 'joined', 'cancelled')"
+CONTINUED = "('queued', 'received', 'waiting', 'joined', 'cancelled')"
 """Statuses of calls after a host completed their join, or retried or cancelled them for another host."""
 
 FUNCTIONS = """

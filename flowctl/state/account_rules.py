@@ -18,6 +18,12 @@ NETWORKS = "((SELECT flowctl_networks())::text[])"
 _NO_PERSON = "NOT (SELECT flowctl_is_person())"
 """Whether the account is that of an agent or scheduler, or the role has no account."""
 
+_RUNS_CALLS = f"{_NO_PERSON} AND (SELECT flowctl_may('agent') OR NOT flowctl_may('scheduler'))"
+_ENDS_CALLS = (
+    f"(SELECT flowctl_may('scheduler') OR flowctl_may('administer') AND {NETWORKS} IS NULL)"
+)
+"""Whether the account deletes messages at the broker, and so records the ends of calls without a worker."""
+
 
 def _limited(condition: str) -> str:
     """Return a condition that applies only to accounts limited to networks."""
@@ -87,10 +93,10 @@ _CANVAS = {
     "send": _ALL,
     "agent": _ALL,
     "operate": "DELETE",
-    "scheduler": "DELETE",
+    "scheduler": _ALL,
     "administer": "DELETE",
 }
-"""A sender starts a canvas, workers continue it, and it is deleted with its calls."""
+"""A sender starts a canvas, workers continue it, the scheduler fails it when a step expires, and it is deleted with its calls."""
 _STAMP = "receipt, updated_at"
 
 RULES: dict[str, Rule] = {
@@ -197,13 +203,13 @@ RULES: dict[str, Rule] = {
             "develop": "UPDATE, DELETE",
             "administer": "DELETE",
             "agent": "INSERT, UPDATE",
-            "scheduler": "UPDATE, DELETE",
+            "scheduler": _ALL,
         },
         payloads=("input", "output", "failure"),
         # People record only canvases, which have the name of a pattern instead of a socket.
         limits={
             "INSERT": f"({OF_HOST}) AND"
-            f" ({_NO_PERSON} OR worker = '' AND agent = '' AND position('.' IN socket) = 0)",
+            f" ({_RUNS_CALLS} OR worker = '' AND agent = '' AND (position('.' IN socket) = 0 OR {_ENDS_CALLS}))",
             # A host continues the calls of others, but does not change their outcome.
             "UPDATE": f"{OF_HOST} OR status <> 'finished'",
         },
@@ -217,13 +223,13 @@ RULES: dict[str, Rule] = {
             "develop": "DELETE",
             "administer": "DELETE",
             "agent": "INSERT",
-            "scheduler": "DELETE",
+            "scheduler": "INSERT, DELETE",
         },
         payloads=("body",),
-        # A canvas may end when it is sent.
+        # A canvas may end when it is sent, or with a step that expired.
         limits={
-            "INSERT": f"{_NO_PERSON} OR EXISTS (SELECT 1 FROM call WHERE id = call_id AND worker = ''"
-            " AND call.xmin = pg_current_xact_id()::xid)"
+            "INSERT": f"{_RUNS_CALLS} OR EXISTS (SELECT 1 FROM call WHERE id = call_id AND (worker = ''"
+            f" AND call.xmin = pg_current_xact_id()::xid OR status = 'waiting' AND {_ENDS_CALLS}))"
         },
     ),
     "outbox": Rule(
@@ -281,7 +287,8 @@ RULES: dict[str, Rule] = {
             "develop": "UPDATE (socket, argument), DELETE",
             "administer": "DELETE",
             "agent": _ALL,
-            "scheduler": "DELETE",
+            "scheduler": "INSERT, DELETE",
+            "administer everywhere": "INSERT",
         },
         payloads=("message",),
     ),
@@ -291,7 +298,8 @@ RULES: dict[str, Rule] = {
             "send": "DELETE",
             "develop": "UPDATE (socket), DELETE",
             "agent": _ALL,
-            "scheduler": "DELETE",
+            "scheduler": "INSERT, DELETE",
+            "administer everywhere": "INSERT",
         },
     ),
     "firing": Rule(
@@ -302,7 +310,8 @@ RULES: dict[str, Rule] = {
             "develop": "UPDATE (socket, argument), DELETE",
             "administer": "DELETE",
             "agent": _ALL,
-            "scheduler": "DELETE",
+            "scheduler": "INSERT, DELETE",
+            "administer everywhere": "INSERT",
         },
         payloads=("message",),
     ),

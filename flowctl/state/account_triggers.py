@@ -163,19 +163,24 @@ DECLARE
     is_permitted boolean := CASE
         -- Sending a canvas records it, and may end it at once.
         WHEN OLD.worker = '' AND OLD.xmin = pg_current_xact_id()::xid THEN TRUE
+        WHEN NEW.status = 'cancelled' AND NEW.error LIKE 'removed: %' THEN OLD.status = 'waiting'
+            AND flowctl_may('develop')
         WHEN NEW.status = 'cancelled' THEN OLD.status = 'waiting'
             AND (NEW.failure IS NOT DISTINCT FROM OLD.failure OR NEW.failure::jsonb = '@cancelled')
             AND NEW.error IN (OLD.error, 'its socket was removed',
                 concat_ws(': ', '@cancelled'::jsonb ->> 'type', '@cancelled'::jsonb ->> 'message'))
-        WHEN NEW.status IN ('received', 'waiting') THEN OLD.status IN ('failed', 'cancelled')
+        WHEN NEW.status IN ('queued', 'received', 'waiting') THEN OLD.status IN ('failed', 'cancelled')
             AND NEW.finished_at IS NULL AND NEW.failure IS NULL AND NEW.error = ''
         ELSE FALSE
     END;
 BEGIN
     IF OLD.worker = '' THEN
-        outcome := outcome || '{outputs,size}';
+        outcome := outcome || '{outputs,size,sent_at}';
     END IF;
     IF NOT flowctl_is_person()
+        -- An administrator deletes messages without the scheduler, and ends their calls as it would.
+        OR flowctl_may('administer') AND flowctl_networks() IS NULL AND OLD.status <> 'finished'
+            AND (NEW.worker = '' OR OLD.status = 'waiting' AND NEW.status <> 'waiting')
         OR is_permitted AND to_jsonb(OLD) - outcome = to_jsonb(NEW) - outcome
     THEN
         RETURN NEW;

@@ -7,6 +7,8 @@ from collections.abc import Iterable, Sequence
 from operator import itemgetter
 from typing import Any
 
+from peewee import SQL
+
 from flowctl.clock import SystemClock
 from flowctl.model.call_events import BATCH, Attempt, packed
 from flowctl.model.calls import Call, Event
@@ -26,7 +28,7 @@ from flowctl.state.drivers import Rows
 from flowctl.state.fields import clean, encode, micros, perhaps_micros
 from flowctl.state.outbox import forget, keys, posted, put
 from flowctl.state.rows import event_rows, select, write_events
-from flowctl.state.traffic_tables import CallRow
+from flowctl.state.traffic_tables import CALL_IS_UNRUN, IS_UNRUN, CallRow
 
 COLUMNS = (
     "id",
@@ -65,7 +67,7 @@ _OPEN = ", ".join(f"'{status}'" for status in CallStatus if status not in TERMIN
 
 def _open_calls_take(names: Sequence[str]) -> str:
     taken = ", ".join(f"{name} = excluded.{name}" for name in names if name not in _KEPT)
-    return f"ON CONFLICT (id) DO UPDATE SET {taken} WHERE call.status IN ({_OPEN})"
+    return f"ON CONFLICT (id) DO UPDATE SET {taken} WHERE (call.status IN ({_OPEN}) OR {CALL_IS_UNRUN})"
 
 
 BEGINNING = _open_calls_take(COLUMNS)
@@ -230,12 +232,14 @@ class CommitRepository(Repository):
     def _release(self, kept: Sequence[Finished], loose: Sequence[Finished]) -> None:
         """Delete claims, and join values that a call has used.
 
-        Values of a failed call are kept with its record, since its dead letter may be retried.
+        Values of a failed or purged call are kept with its record, since its message may return.
         """
         if tables := non_empty(self.database, ("claim", "cancel", "firing")):
             calls = [outcome.call for outcome in (*kept, *loose)]
             ended = [call for call in calls if call.status in TERMINAL]
-            failed = {e.call.id for e in kept if e.call.status is CallStatus.FAILED}
+            failed = {
+                e.call.id for e in kept if e.call.status is CallStatus.FAILED or not e.call.worker
+            }
             ids = {"claim": [call.id for call in calls], "cancel": [call.id for call in ended]}
             ids["firing"] = [call.id for call in ended if call.id not in failed]
             for table in tables:
@@ -246,7 +250,7 @@ class CommitRepository(Repository):
         """Close the rows of joins and long calls, which exist even for unrecorded calls."""
         if not calls:
             return
-        is_open = CallRow.status.not_in(sorted(TERMINAL))
+        is_open = CallRow.status.not_in(sorted(TERMINAL)) | SQL(IS_UNRUN)
         mine = CallRow.id.in_([call.id for call in calls])
         known = {id_ for (id_,) in select(self.database, [CallRow.id], mine, is_open)}
         rows = {call.id: call_row(self.database, call) for call in calls if call.id in known}

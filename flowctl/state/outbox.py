@@ -10,6 +10,7 @@ from collections.abc import Collection, Sequence
 from datetime import datetime, timedelta
 
 from msgspec import structs
+from peewee import SQL
 
 from flowctl.model.canvas import read_pointer
 from flowctl.model.commits import Claim, Known
@@ -23,7 +24,7 @@ from flowctl.state.database import Database, Repository, idempotent_writing, rea
 from flowctl.state.drivers import Rows
 from flowctl.state.fields import encode, micros
 from flowctl.state.rows import delete, load, select, server_time, update
-from flowctl.state.traffic_tables import CallRow, ClaimRow, OutboxRow
+from flowctl.state.traffic_tables import IS_UNRUN, CallRow, ClaimRow, OutboxRow
 
 _COLUMNS = ("message_id", "attempt", "owner", "queue", "created_at", "outgoing")
 _MESSAGE = (OutboxRow.queue, OutboxRow.outgoing)
@@ -40,7 +41,8 @@ class Outbox(Repository):
     def finished(self, ids: Sequence[str]) -> dict[CallId, Known]:
         """Return the records of those calls that run, ended or will be retried."""
         fields = (CallRow.id, CallRow.status, CallRow.attempt)
-        rows = select(self.database, fields, CallRow.id.in_(list(ids)), CallRow.status.in_(_TOLD))
+        where = [CallRow.id.in_(list(ids)), CallRow.status.in_(_TOLD), SQL(f"NOT {IS_UNRUN}")]
+        rows = select(self.database, fields, *where)
         done = {id_: (status, attempt) for id_, status, attempt in rows}
         unsent = self._unsent_of(list(done)) if done else {}
         return {

@@ -20,7 +20,7 @@ from flowctl.state.traffic_tables import LeaseRow, OutboxRow
 _REVISION = CounterRow.name == "revision"
 _LEADER = LeaseRow.name == "leader"
 _NO_DELAY = '%"delay":0.0}'
-_OPEN = (CallStatus.RECEIVED, CallStatus.RUNNING, CallStatus.RETRYING)
+_OPEN = (CallStatus.QUEUED, CallStatus.RECEIVED, CallStatus.RUNNING, CallStatus.RETRYING)
 
 
 class Numbers(NamedTuple):

@@ -10,6 +10,10 @@ from flowctl.model.states import CallStatus
 from flowctl.state.fields import BytesColumn, EnumColumn, JsonColumn, TextColumn, TimeColumn
 from flowctl.state.tables import Table
 
+_UNRUN = "({0}worker = '' AND {0}started_at IS NULL AND {0}status IN ('failed', 'cancelled'))"
+IS_UNRUN, CALL_IS_UNRUN = _UNRUN.format(""), _UNRUN.format("call.")
+"""The SQL condition that a call ended without a worker; if its message returns, it runs."""
+
 
 class CallRow(Table):
     """Calls; `error` is the first line of the failure, for searches."""

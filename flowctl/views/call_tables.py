@@ -192,7 +192,7 @@ def summed(values: Sequence[Call]) -> RunRow:
     )
 
 
-_OPEN = (CallStatus.RECEIVED, CallStatus.RUNNING, CallStatus.RETRYING)
+_OPEN = (CallStatus.QUEUED, CallStatus.RECEIVED, CallStatus.RUNNING, CallStatus.RETRYING)
 LAST = datetime.max.replace(tzinfo=UTC)
 """Sort key for calls without a recorded time."""
 
