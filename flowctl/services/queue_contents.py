@@ -58,12 +58,8 @@ def browse(control: Control, queue: str) -> Iterator[list[Message]]:
     """
     with _unless_only_delayed(control, queue):
         yield from control.broker.browse(queue)
-    offset = 0
-    while not _is_requested(control) and (
-        page := control.store.timers.messages(queue, PAGE, offset)
-    ):
-        yield page
-        offset += len(page)
+    if not _is_requested(control):
+        yield from control.store.timers.pages(queue, PAGE)
 
 
 def move(

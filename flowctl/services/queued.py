@@ -58,7 +58,7 @@ def find(control: Control, name: str) -> Found:
         if not is_id(name):
             raise
     # In the order in which a message moves: timer, outbox, queue, record. So none is missed on its way.
-    if timer := timer_of(control, name):
+    if timer := _timer_of(control, name):
         return _delayed(control, timer)
     return _search(control, name)
 
@@ -88,7 +88,7 @@ def _search(control: Control, name: str) -> Found:
     raise NotFound("call", name, remedy=remedy)
 
 
-def timer_of(control: Control, call_id: str) -> Timer | None:
+def _timer_of(control: Control, call_id: str) -> Timer | None:
     """Return the timer of a delayed call; its message is empty for users who may not read queues."""
     timer = control.store.timers.find(call_id, with_payload=False)
     if timer is not None:
@@ -96,6 +96,14 @@ def timer_of(control: Control, call_id: str) -> Timer | None:
             control.may_read_messages(queues.network_of(timer.queue))
             return control.store.timers.find(call_id)
     return timer
+
+
+def delay_of(control: Control, call_id: str) -> str:
+    """Return a sentence about a call that waits for its delay; empty if it does not."""
+    timer = control.store.timers.find(call_id, with_payload=False)
+    if timer is None or is_trash(timer.queue):
+        return ""
+    return f"the call is delayed until {clock_time(timer.due_at, 'seconds')}"
 
 
 def _delayed(control: Control, timer: Timer) -> Found:

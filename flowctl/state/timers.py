@@ -7,18 +7,18 @@ outbox in one transaction, so any number of processes may fire timers, and each 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Any
 
 from msgspec import structs
-from peewee import SQL, fn
+from peewee import SQL, Tuple, fn
 
 from flowctl.model.ids import CallId, alone
 from flowctl.model.messages import Message, Outgoing, Timer
 from flowctl.model.naming import is_trash
 from flowctl.state.bulk_sql import chunks, delete_rows, look_up
 from flowctl.state.database import Repository, reading, writing
-from flowctl.state.fields import moment
+from flowctl.state.fields import micros, moment
 from flowctl.state.outbox import KEY, forget, keys, put, put_timers
 from flowctl.state.rows import delete, select, server_time, update
 from flowctl.state.traffic_tables import TimerRow
@@ -114,12 +114,27 @@ class Timers(Repository):
             found |= dict(self.database.rows(query))
         return found
 
-    @reading
     def messages(self, queue: str, limit: int, offset: int = 0) -> list[Message]:
         """Return the messages that wait for a queue, with `delayed_until`, in the order of their due times."""
-        query = TimerRow.select(TimerRow.message, TimerRow.due_at).where(TimerRow.queue == queue)
-        rows = self.database.rows(query.order_by(*_ORDER).limit(limit).offset(offset))
-        return [structs.replace(message, delayed_until=due_at) for message, due_at in rows]
+        return [_listed(timer) for timer in self._page(queue, None, limit, offset)]
+
+    def pages(self, queue: str, size: int) -> Iterator[list[Message]]:
+        """Yield all messages of `messages`, some at once."""
+        last = None
+        while page := self._page(queue, last, size, 0):
+            yield [_listed(timer) for timer in page]
+            last = page[-1]
+
+    @reading
+    def _page(self, queue: str, after: Timer | None, limit: int, offset: int) -> list[Timer]:
+        order = (*_ORDER, TimerRow.message_id)
+        query = TimerRow.select(*_FIELDS).where(TimerRow.queue == queue)
+        if after:
+            query = query.where(
+                Tuple(*order) > Tuple(micros(after.due_at), after.place, after.message.id)
+            )
+        rows = self.database.rows(query.order_by(*order).limit(limit).offset(offset))
+        return [Timer(*row) for row in rows]
 
     @reading
     def find(self, message_id: str, *, with_payload: bool = True) -> Timer | None:
@@ -189,3 +204,7 @@ def _selection(queues: Collection[str] | None, without: Collection[str]) -> list
     if queues is not None:
         return [TimerRow.queue.in_(sorted(set(queues) - set(without)))]
     return [_IS_ACTIVE, *([TimerRow.queue.not_in(sorted(without))] if without else [])]
+
+
+def _listed(timer: Timer) -> Message:
+    return structs.replace(timer.message, delayed_until=timer.due_at)

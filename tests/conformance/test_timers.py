@@ -18,7 +18,7 @@ from flowctl.model.flow import Socket
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.messages import MOST_SENT
 from flowctl.model.reports import Confirmation
-from flowctl.model.states import CallStatus
+from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.presenters import kinds
 from flowctl.services import (
     calls,
@@ -215,6 +215,27 @@ def test_purged_timers_do_not_fire_until_the_purge_is_undone(
     until_due(control.store)
     Dispatcher(control).run()
     assert counts(control, SAVE) == (1, 1)
+
+
+def test_a_call_whose_retry_is_purged_ends_until_the_purge_is_undone(
+    control: Control, save: Socket
+) -> None:
+    again = stores.outgoing("c1", delay=YEAR, attempt=2)
+    retry = stores.finished("c1", again, result=None, status=CallStatus.RETRYING)
+    control.store.traffic.commit([retry])
+    assert queues.purge(control, SAVE) == 1
+    assert calls.find(control, "c1").status is CallStatus.CANCELLED
+    undo.take_back(control, undo.due(control).entries)
+    assert calls.find(control, "c1").status not in TERMINAL
+    known = control.store.traffic.finished(["c1"]).get("c1")
+    assert known is None or not known.covers(2), "a worker runs the second attempt"
+
+
+def test_pages_contain_each_timer_once(store: Store) -> None:
+    waiting = [outgoing(SAVE, delay=600 + number % 2) for number in range(7)]
+    store.timers.add(waiting)
+    listed = [message.id for page in store.timers.pages(SAVE, 2) for message in page]
+    assert listed == [one.message.id for one in (*waiting[::2], *waiting[1::2])]
 
 
 def test_timers_are_removed_singly_for_good_and_with_their_trash(

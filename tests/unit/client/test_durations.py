@@ -43,7 +43,7 @@ def test_the_client_takes_them(control: Control) -> None:
         assert abs(control.store.timers.find(handle.id).due_at - due) < timedelta(seconds=30)
         flow.store.save.send_many([1, 2], delay=timedelta(days=1))
         assert control.store.timers.counts(["shop.store.save"]) == {"shop.store.save": 3}
-        with pytest.raises(TimedOut, match=r"after 0\.05 s"):
+        with pytest.raises(TimedOut, match=r"after 0\.05 s: the call is delayed until"):
             handle.result(timedelta(milliseconds=50))
         for wait in (flow.store.save, flow.canvas("store.save | store.save")):
             with pytest.raises(InvalidInput, match="invalid timeout 'soon'"):
