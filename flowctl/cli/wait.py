@@ -18,7 +18,7 @@ from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.ids import is_id
 from flowctl.model.states import TERMINAL
 from flowctl.presenters import kinds
-from flowctl.services import calls, health, processors, queue_contents, queues, waiting
+from flowctl.services import calls, health, processors, queue_contents, queued, queues, waiting
 from flowctl.services.control import Control
 from flowctl.services.run_progress import RunProgress
 from flowctl.views.kinds import address
@@ -142,11 +142,14 @@ def _done(control: Control, kind: str, name: str) -> waiting.ConditionState:
         is_done = status in TERMINAL
         return waiting.ConditionState(is_done, f"call {name} is {'done' if is_done else status}")
 
-    return _once_recorded(look, name)
+    return _once_recorded(control, look, name)
 
 
-def _once_recorded(look: Callable[[], waiting.ConditionState], name: str) -> waiting.ConditionState:
+def _once_recorded(
+    control: Control, look: Callable[[], waiting.ConditionState], name: str
+) -> waiting.ConditionState:
     try:
         return look()
     except NotFound as error:
-        return waiting.ConditionState(False, calls.UNHEARD if is_id(name) else error.message)
+        unrecorded = calls.UNHEARD if is_id(name) else error.message
+        return waiting.ConditionState(False, queued.delay_of(control, name) or unrecorded)

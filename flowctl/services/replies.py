@@ -27,7 +27,7 @@ from flowctl.model.flow import Socket
 from flowctl.model.ids import CallId
 from flowctl.model.messages import Message
 from flowctl.model.timing import CallTimes
-from flowctl.services import calls, canvases, health, publishing, waiting
+from flowctl.services import calls, canvases, health, publishing, queued, waiting
 from flowctl.services.calls import Payload
 from flowctl.services.control import Control
 from flowctl.services.missing_calls import MissingCall
@@ -107,6 +107,8 @@ class PendingCall:
         """Return the state of the calls at the last poll, and why they are not executed, if known."""
         if self.state != calls.QUEUED:
             return self.state
+        if delayed := queued.delay_of(control, self.ids[-1]):
+            return delayed
         if not self._is_sent:
             return calls.UNHEARD
         return _queued(control, self._socket) if self._socket else self.state
