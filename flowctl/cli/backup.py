@@ -21,7 +21,7 @@ from flowctl.cli.session import Session, session_of
 from flowctl.clock import SystemClock
 from flowctl.errors import InvalidInput
 from flowctl.formatting import plural, size
-from flowctl.services import backups
+from flowctl.services import backups, missing_credentials
 from flowctl.services.control import open_control
 from flowctl.settings import redact
 from flowctl.views import backups as view
@@ -57,7 +57,11 @@ def backup(
         gzip.GzipFile("", "wb", _LEVEL, stream, mtime=0) as packed,
     ):
         rows = backups.write(control, packed.write, report)
-    counts = {"networks": rows["network"], "calls": rows["call"], "messages": rows["outbox"]}
+    counts = {
+        "networks": rows["network"],
+        "calls": rows["call"],
+        "messages": backups.message_count(rows),
+    }
     said = ", ".join(plural(count, noun[:-1]) for noun, count in counts.items())
     if file == "-":
         say(session.flags, f"backup written: {said}")
@@ -121,15 +125,18 @@ def _restore(session: Session, stream: BinaryIO, name: str, *, replace: bool, ye
         if replace and (present := backups.content(control)):
             session.confirm(f"Delete {present} in {places}, and restore {name}?", yes=yes)
         loaded = backups.restore(control, stream, name, replace=replace, report=report)
+        missing = missing_credentials.warnings(control)
     counts = {
         "networks": loaded.rows["network"], "calls": loaded.rows["call"] - loaded.incomplete,
-        "messages": loaded.rows["outbox"],
+        "messages": backups.message_count(loaded.rows),
     }  # fmt: skip
     said = ", ".join(plural(count, noun[:-1]) for noun, count in counts.items())
     show_done(session.flags, "backup", name, f"{name} restored: {said}", counts)
     if loaded.incomplete:
         left = plural(loaded.incomplete, "call")
         say(session.flags, f"{left} began while the backup was made, and are not in it")
+    for warning in missing:
+        say(session.flags, f"warning: {warning}")
     say(session.flags, "next: start the scheduler and the agents; the scheduler sends the messages")
 
 

@@ -11,7 +11,7 @@ from flowctl.cli.completion import complete_queue
 from flowctl.cli.flags import OutputFormat
 from flowctl.cli.lazy import command_app
 from flowctl.cli.output import emit, is_whole, say, show_done, show_pages, show_table
-from flowctl.cli.parameters import Yes
+from flowctl.cli.parameters import NoPrompt, Yes
 from flowctl.cli.session import Session, session_of
 from flowctl.cli.show import list_kind
 from flowctl.errors import InvalidInput
@@ -79,7 +79,8 @@ def peek(
         name = queues.find(control, queue, dead=dead)
         if is_whole(ctx, session.flags, "limit", "offset"):
             pages = tables(
-                queues.browse(control, name), lambda some: messages(some, control.clock.now())
+                queues.browse(control, name),
+                lambda some: messages(some, control.clock.now(), is_page=True),
             )
             show_pages(pages, session.flags)
             return
@@ -128,6 +129,7 @@ def rm(
     ids: Ids = None,
     dead: Dead = False,
     for_good: ForGood = False,
+    _yes: NoPrompt = False,
 ) -> None:
     """Move single messages of a queue to the trash."""
     if not ids:

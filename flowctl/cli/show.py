@@ -224,7 +224,13 @@ def _sorted(which: Selection, sort: str) -> Selection:
 
 def _statuses(words: list[str], *, unfinished: bool) -> tuple[CallStatus, ...]:
     if unfinished:
-        return (CallStatus.RECEIVED, CallStatus.RUNNING, CallStatus.RETRYING, CallStatus.WAITING)
+        return (
+            CallStatus.QUEUED,
+            CallStatus.RECEIVED,
+            CallStatus.RUNNING,
+            CallStatus.RETRYING,
+            CallStatus.WAITING,
+        )
     known = {status.value: status for status in CallStatus}
     for word in words:
         if word not in known:
@@ -250,7 +256,7 @@ def _tree(session: Session, control: Control, name: str) -> None:
     if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
         emit(flow_views.tree(whole, networks.hosts(control, name)))
     else:
-        show_object("network", flow_views.document_of(whole), session.flags)
+        show_object("network", flow_views.document_of(whole), session.flags, [name])
 
 
 @show_app.command(

@@ -10,13 +10,15 @@ from pathlib import Path
 
 import pytest
 
+from agentd.worker.timers import TimerThread
 from flowctl.broker.base import Broker, QueueSpec
-from flowctl.errors import PublishFailed, Refused
+from flowctl.broker.connect import open_broker
+from flowctl.errors import BrokerUnavailable, PublishFailed, Refused
 from flowctl.model.flow import Socket
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.messages import MOST_SENT
 from flowctl.model.reports import Confirmation
-from flowctl.model.states import CallStatus
+from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.presenters import kinds
 from flowctl.services import (
     calls,
@@ -39,7 +41,7 @@ from flowctl.state.store import Store, open_store
 from schedulerd import outbox
 from schedulerd.flow_cache import FlowCache
 from tests import stores
-from tests.inbox import outgoing, until
+from tests.inbox import PATIENCE, outgoing, until
 
 YEAR = 365 * 86400.0
 FAR = datetime(2200, 1, 1, tzinfo=UTC)
@@ -140,6 +142,28 @@ def test_messages_for_a_full_queue_stay_visible_and_hold_up_no_others(control: C
     assert bodies(control, "n.full") == [1, 2]
 
 
+def test_timers_stay_while_the_broker_is_unavailable(control: Control) -> None:
+    control.store.timers.add([stores.outgoing("c1", delay=0.001)])
+    until_due(control.store)
+    closed = open_broker(control.settings.broker)
+    closed.close()
+    with pytest.raises(BrokerUnavailable):
+        Dispatcher(replace(control, door=LazyBroker(lambda: closed))).run()
+    assert control.store.traffic.unsent(FAR, 9) == []
+    assert [timer.message.again for timer in control.store.timers.fire(9)] == [True]
+
+
+def test_a_worker_fires_the_timers_of_its_queues_without_a_scheduler(
+    control: Control, save: Socket
+) -> None:
+    control.store.timers.add([outgoing(SAVE, delay=0.001), outgoing(ROWS, delay=0.001)])
+    thread = TimerThread(control, lambda: [SAVE])
+    thread.start()
+    until(lambda: counts(control, SAVE) == (1, 0))
+    thread.stop(PATIENCE)
+    assert counts(control, ROWS) == (0, 1)
+
+
 def test_delayed_messages_are_counted_and_listed_after_ready_ones(
     control: Control, save: Socket
 ) -> None:
@@ -191,6 +215,27 @@ def test_purged_timers_do_not_fire_until_the_purge_is_undone(
     until_due(control.store)
     Dispatcher(control).run()
     assert counts(control, SAVE) == (1, 1)
+
+
+def test_a_call_whose_retry_is_purged_ends_until_the_purge_is_undone(
+    control: Control, save: Socket
+) -> None:
+    again = stores.outgoing("c1", delay=YEAR, attempt=2)
+    retry = stores.finished("c1", again, result=None, status=CallStatus.RETRYING)
+    control.store.traffic.commit([retry])
+    assert queues.purge(control, SAVE) == 1
+    assert calls.find(control, "c1").status is CallStatus.CANCELLED
+    undo.take_back(control, undo.due(control).entries)
+    assert calls.find(control, "c1").status not in TERMINAL
+    known = control.store.traffic.finished(["c1"]).get("c1")
+    assert known is None or not known.covers(2), "a worker runs the second attempt"
+
+
+def test_pages_contain_each_timer_once(store: Store) -> None:
+    waiting = [outgoing(SAVE, delay=600 + number % 2) for number in range(7)]
+    store.timers.add(waiting)
+    listed = [message.id for page in store.timers.pages(SAVE, 2) for message in page]
+    assert listed == [one.message.id for one in (*waiting[::2], *waiting[1::2])]
 
 
 def test_timers_are_removed_singly_for_good_and_with_their_trash(
