@@ -39,7 +39,9 @@ IN_NETWORK = {
         gate close valve; gate open valve
         errors retry {failed}
         errors rm {gone}
-        queue peek idle.echo; queue move idle.echo idle.fail; queue rm idle.fail {waiting}; queue purge idle.echo -y
+        schedule backfill idle.held --from {start} --to {end}
+        queue peek idle.echo; queue move idle.echo idle.fail; queue rm idle.fail {waiting}
+        send idle.echo 1; queue purge idle.echo -y
         queue retry price.fail; queue trash --empty -y
     """,
     Right.DEVELOP: """
@@ -88,8 +90,8 @@ REFUSED = {
     "schedule resume": "schedule resume idle.held", "schedule rm": "schedule rm idle.kept",
 }  # fmt: skip
 """What accounts without the right try instead, because an earlier command of the line would have prepared it."""
-CODES = {"unlock": CONFLICT, "user update": NOT_FOUND, "db load": CONFLICT}
-"""Exit codes of refusals other than those for a missing right: of locks, and of a database with data."""
+CODES = {"user update": NOT_FOUND, "db load": CONFLICT}
+"""Exit codes of refusals other than those for a missing right: of hidden accounts, and of a database with data."""
 PREPARED = """
 stop idle
 gate close shut
@@ -120,10 +122,10 @@ sed -i -e "s/description: .*/description: edited $$/" -e "s/return value.*/retur
 """Changes a recipe, or the code of a function, each time in another way."""
 UNRECORDED = frozenset(
     {"call", "send", "replay", "data emit", "schedule fire", "queue peek", "token ls", "gc", "db json",
-     "db dump", "secret reencrypt"}
+     "db dump", "secret reencrypt", "library update"}
 )  # fmt: skip
 """Commands that need a right, but only send or read, or find nothing to change here: the history has all others."""
-UNLOCKED = UNRECORDED | {"cancel", "unlock", "queue trash"}
+UNLOCKED = UNRECORDED - {"library update"} | {"cancel", "unlock", "queue trash"}
 """Commands that a lock of the network does not prevent here: no network has that call, and the trash is empty."""
 _MAKING = {"add", "copy", "insert"}
 

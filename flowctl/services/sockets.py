@@ -109,6 +109,7 @@ def override(control: Control, name: str, code: str) -> Task:
         f"flowctl update task {name}" + ("" if code else " --reset"),
         lambda: control.store.flows.override_code(network, found.processor, found.name, code),
         changes=[found.processor],
+        restarted=found.processor if code == found.code else "",  # otherwise a difference shows it
         everything=True,
     )
     return found

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 import shutil
 import stat
-from base64 import b64encode
 from collections.abc import Callable, Iterator
 from contextlib import closing
+from itertools import count
 from pathlib import Path
 from typing import Any
 from zipfile import ZipFile
@@ -18,7 +18,6 @@ import pytest
 from pika.adapters.blocking_connection import BlockingChannel
 from pika.exceptions import AMQPError, ChannelClosedByBroker, ProbableAuthenticationError
 
-from flowctl import Flow, parallel
 from flowctl.broker.base import QueueSpec
 from flowctl.broker.rabbit.management import RabbitAccounts
 from flowctl.cli.exit_codes import CONFLICT, DENIED, NOT_FOUND
@@ -28,7 +27,6 @@ from flowctl.model.states import AgentStatus, Desired
 from flowctl.services import accounts
 from flowctl.services.control import Control
 from flowctl.settings import load
-from flowctl.state.account_payloads import PARTLY_VISIBLE
 from flowctl.state.fields import encode
 from flowctl.state.store import open_store
 from tests import account_commands, stores
@@ -36,6 +34,7 @@ from tests.account_commands import EVERYWHERE, IN_NETWORK, OWNER, READ
 from tests.cluster import Cluster, until
 from tests.command import Command
 from tests.inbox import outgoing
+from tests.payload_markers import OF_CALLS, OUTPUTS, has_marker, plant_marker, readable_columns
 from tests.servers.ports import free_port
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
@@ -53,6 +52,8 @@ def echo(value):
 def fail(value):
     raise ValueError(value)
 """
+HOURS = count(10, 10)
+"""Beginnings of backfills that do not overlap."""
 SPARE = ("shop.spare.queue", "orders.spare.queue")
 """Queues without a consumer."""
 
@@ -154,6 +155,7 @@ def prepared(cluster: Cluster, person: Person, tmp_path: Path) -> tuple[dict[str
         "worker": next(item["name"] for item in workers if item["processor"] == "price"),
         "change": str(history[0]["id"]), "undone": str(history[2]["id"]),
         "queued": new_id(), "new": f"new-{person.name}", "me": person.name,
+        "start": f"{(hours := next(HOURS))}h", "end": f"{hours - 2}h",
     }  # fmt: skip
     editor = tmp_path / "editor"
     editor.write_text(account_commands.EDITOR)
@@ -408,75 +410,6 @@ def test_two_teams_do_not_see_each_other(people: dict[str, Person]) -> None:
         assert person("-n", own, "call", "price.echo", "1").out == "1\n"
 
 
-MARKER = "4111-PRIVATE"
-PRIVATE = """
-def echo(value, emit):
-    emit("data", value)
-    emit("log", value)
-    return value
-
-def fail(value, extra=None):
-    raise ValueError("refused")
-
-def join(left, right):
-    return left
-"""
-OUTPUTS = """
-    status; ls calls; ls runs; ls events; ls joins; ls queues; ls changes; events; history; logs; errors ls --full
-    why work; show processor work; show socket work.echo; show queue vault.idle.echo; show queue vault.work.fail.dead
-    queue peek idle.echo; queue peek work.fail --dead; db json; db dump
-"""
-OF_CALLS = "show call {}; show run {}; trace {}; result {}; errors show {}"
-
-
-def plant_marker(vault: Stage) -> list[str]:
-    """Put the marker into inputs, results, failures and emitted values; return the calls."""
-    work, idle = vault.coded(PRIVATE, "echo", "fail", "join"), vault.coded(PRIVATE, "echo", "fail")
-    plugs = [{"from": f"{name}.echo", "to": "work.join", "argument": argument}
-             for name, argument in (("work", "left"), ("idle", "right"))]  # fmt: skip
-    vault.apply({"work": work, "idle": idle}, plugs)
-    vault.say("stop", "idle", "--wait")
-    value = {"card": MARKER, "end": "\0"}
-    ids = [*vault.send("work.echo", [value]), *vault.send("work.fail", [value, value])]
-    settings = vault.cluster.settings
-    with Flow("vault", state=settings.state, broker=settings.broker) as flow:
-        ids.append(parallel(flow.work.fail, flow.idle.fail.s(extra=MARKER)).send(MARKER).id)
-    vault.ended(ids)
-    vault.say("errors", "retry", ids[1], "--input", json.dumps(MARKER))
-    vault.ended(ids)
-    return [
-        *ids,
-        *vault.send("idle.echo", [value]),
-        *vault.send("idle.echo", [value], "--delay", "1h"),
-    ]
-
-
-def readable_columns(url: str) -> dict[str, str]:
-    """Return the content of each column that a role may read, and of the functions for hidden ones."""
-    columns = """SELECT table_name, column_name FROM information_schema.columns WHERE table_schema = 'public'
-        AND has_column_privilege(quote_ident(table_name), column_name, 'SELECT')"""
-    found = {}
-    with closing(psycopg2.connect(url)) as connection, connection.cursor() as cursor:
-        cursor.execute(columns)
-        parts = [
-            (table, f"flowctl_visible_{column}(id)") for table, column in PARTLY_VISIBLE.items()
-        ]
-        for table, column in [
-            *((table, f'"{column}"') for table, column in cursor.fetchall()),
-            *parts,
-        ]:
-            cursor.execute(f'SELECT {column} FROM "{table}"')
-            values = (bytes(value) if type(value) is memoryview else value for (value,) in cursor)
-            found[f"{table}.{column}".replace('"', "")] = " ".join(map(str, values))
-    return found
-
-
-def has_marker(text: str) -> bool:
-    """Return whether a text contains the marker, also at any position in base64."""
-    encoded = (b64encode(MARKER[start : start + 9].encode()).decode() for start in range(3))
-    return any(form in text for form in (MARKER, *encoded))
-
-
 def test_hidden_payloads_are_in_no_output_and_no_table(cluster: Cluster, tmp_path: Path) -> None:
     hidden = Person(
         cluster, tmp_path / "hidden", "hidden", "--role", "admin", "--payloads", "hidden"
@@ -503,7 +436,9 @@ def test_hidden_payloads_are_in_no_output_and_no_table(cluster: Cluster, tmp_pat
         assert not [name for name, text in found.items() if has_marker(text)]
         for command in ("ls calls", "errors ls --full", f"show call {ids[2]}", "report"):
             assert "refused" in found[command], command
-        assert "prerun" in found["events"]
+        assert "refused" in found["event.note"]
+        hidden.ok("-n", "vault", "queue", "purge", "idle.echo", "-y")
+        hidden.ok("undo")
         hidden.ok("cancel", "--run", ids[3])
         cluster.flowctl("user", "update", "hidden", "--payloads", "visible")
         assert has_marker(hidden.ok("show", "call", ids[2], "-o", "json").out)
