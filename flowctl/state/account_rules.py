@@ -179,7 +179,7 @@ RULES: dict[str, Rule] = {
             "operate": f"UPDATE (requested_status, {_STAMP})",
             "operate everywhere": "DELETE",
             "develop": _ALL,
-            "agent": "UPDATE (status, reason), DELETE",
+            "agent": "UPDATE (status, reason, failed_version), DELETE",
             "scheduler": _ALL,
         },
         limits=dict.fromkeys(("UPDATE", "DELETE"), OF_HOST),
@@ -240,11 +240,13 @@ RULES: dict[str, Rule] = {
     "timer": Rule(
         _begins("queue"),
         {
+            "read": "SELECT (message_id, attempt, queue, due_at, place, in_trash, run_id, canvas)",
             "send": "INSERT",
             "administer everywhere": "UPDATE, DELETE",
-            "agent": _ALL,
-            "scheduler": _ALL,
+            "agent": f"SELECT, {_ALL}",
+            "scheduler": f"SELECT, {_ALL}",
         },
+        reads="operate",
         payloads=("message",),
     ),
     "claim": Rule(
