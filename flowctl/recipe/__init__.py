@@ -14,4 +14,5 @@ and `dump` use the YAML library.
 - `check`, with `wiring`, `schedules` and `tasks`, contains the checks that involve several keys
 - `functions` finds the functions and parameters of a module in its source code, `safe_arguments` refuses text
   that git and pip would read as options, `units` converts durations, sizes and rates
+- `requirements` checks the lines for pip, for builds as well; `imports` finds the packages that code needs
 """

@@ -1,0 +1,52 @@
+"""Only accounts that may change code move the commit of a git source."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from flowctl.errors import Denied
+from flowctl.model.access import Role
+from flowctl.model.flow import Source, SourceKind
+from flowctl.services import processors
+from flowctl.services.control import Control, open_control
+from flowctl.settings import load
+from tests import stores
+from tests.accounts import OWNER, Team
+from tests.repositories import Repository
+from tests.servers.postgres import PostgresServer
+
+
+def test_operators_keep_the_commit(shared_postgres: PostgresServer, tmp_path: Path) -> None:
+    @contextmanager
+    def control_of(name: str) -> Iterator[Control]:
+        settings = load({"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_STATE": team.url(name)})
+        settings.paths.make()
+        with open_control(settings, name="test") as control:
+            yield control.acting("cli")
+
+    repository = Repository(tmp_path / "repository")
+    source = Source(kind=SourceKind.GIT, url=repository.url, module="m", commit=repository.first)
+    latest = repository.commit()
+    with closing(Team(shared_postgres)) as team:
+        team.add("commit_operator", Role.OPERATOR)
+        team.add("commit_developer", Role.DEVELOPER)
+        with team.store(OWNER) as store:
+            parse, other = stores.shop().processors
+            stores.apply(store, stores.shop(processors=(replace(parse, source=source), other)))
+        # As an earlier release stored it.
+        without = "spec::jsonb #- '{source,commit}'"
+        team.sql(OWNER, f"UPDATE processor SET spec = {without} WHERE name = 'store'")
+        with control_of("commit_operator") as control:
+            assert processors.scale(control, "store", "3").spec.cpus == 3
+            spec = processors.restart(control, "parse").spec
+            assert spec.source == source
+            moved = replace(spec, source=replace(source, commit=latest))
+            with pytest.raises(Denied):
+                control.store.flows.rewrite("shop", "parse", moved, receipt=None)
+        with control_of("commit_developer") as control:
+            assert processors.restart(control, "parse").spec.source.commit == latest
