@@ -37,7 +37,8 @@ def _state(_found: Processor, now: str) -> str:
 
 
 def _restarting(found: Processor, now: str) -> str:
-    return f"{found.name} is restarting" if _serves(found) else now
+    commit = f" with commit {found.spec.source.commit[:12]}" if found.spec.source.commit else ""
+    return f"{found.name} is restarting{commit}" if _serves(found) else now
 
 
 def _verb(verb: str, example: str, text: str, done: Done = _state) -> typer.Typer:
@@ -97,7 +98,7 @@ restart_app = _verb(
     "restart",
     "flowctl restart price --wait --timeout 5m\nflowctl restart network shop",
     "Restart the workers of processors after their running calls.\n\n"
-    "A processor with a git branch as its source also gets the latest commit.",
+    "A processor with a git branch as its source also gets the latest commit, if you may change code.",
     _restarting,
 )
 scale_app = command_app()
