@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from msgspec import Struct, convert, to_builtins
+from msgspec import Struct, to_builtins
 from msgspec.structs import replace
 
+from flowctl import decoding
 from flowctl.errors import Conflict, NotFound, Refused
 from flowctl.formatting import plural
 from flowctl.model.access import Right
@@ -182,7 +183,7 @@ def _is_operated(change: Difference) -> bool:
     if change.kind != "processor" or change.before is None or change.after is None:
         return change.kind in _OPERATED
     before, after = (
-        convert(to_builtins(spec), ProcessorSpec) for spec in (change.before, change.after)
+        decoding.convert(to_builtins(spec), ProcessorSpec) for spec in (change.before, change.after)
     )
     return replace(before, cpus=after.cpus) == after
 
