@@ -1,8 +1,8 @@
-"""Finds messages that expired or lost their consumer, and ends their calls.
+"""Finds messages that expired, lost their consumer, or were cancelled while nothing consumes them, and ends their calls.
 
 Neither broker reports an expiry, so the dead letters of sockets with a `ttl` are read when they have changed.
-While RabbitMQ lets a queue be read, users find it empty. So queues are read seldom, and those without a
-consumer only when they have been unchanged for a while: a command may be moving their messages.
+While RabbitMQ lets a queue be read, users find it empty. So queues are read seldom, and not while one of them
+becomes shorter.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from math import inf
 
 from flowctl.model.messages import Message
 from flowctl.model.naming import DEAD
+from flowctl.model.states import ProcessorStatus
 from flowctl.services import orphaned_queues, queue_contents, queues, renames, unrun_calls
 from flowctl.services.control import Control
 from schedulerd.flow_cache import CachedFlows, FlowCache
@@ -21,8 +22,10 @@ INTERVAL = 1.0
 """Seconds between runs."""
 ORPHANS_INTERVAL = 30.0
 """Seconds between searches for queues without a consumer while no network changes."""
-UNCHANGED_FOR = 4.0
-"""Seconds for which a queue without a consumer must keep its length."""
+COMMAND_PAUSE = 3.0
+"""Seconds that are left to a command which may be moving messages."""
+CANCELLED_AFTER = 2.0
+"""Seconds within which workers end the cancelled calls that they have received."""
 REREAD_AFTER = 300.0
 """Seconds after which dead letters are read although no change was noticed."""
 _REST_FACTOR = 10
@@ -33,8 +36,9 @@ _REST_FACTOR = 10
 class _Watched:
     """What is known of a queue that contains messages."""
 
-    state: tuple[int, int] = (0, 0)
-    """Its length, and the latest change by a user, who may have replaced messages."""
+    count: int = 0
+    change: int = 0
+    """The latest change by a user, who may have removed as many messages as have arrived."""
     due: float = inf
     rests_until: float = -inf
     seen: set[str] = field(default_factory=set)
@@ -46,12 +50,16 @@ class UnrunCalls:
     def __init__(self, control: Control, flow_cache: FlowCache) -> None:
         self._control, self._flow_cache = control, flow_cache
         self._watched: dict[str, _Watched] = {}
+        self._undisturbed_at = -inf
         self._orphans: set[str] = set()
         self._revision, self._search_at = -1, -inf
+        self._cancellation, self._cancelled_at = 0, inf
+        """The position of the last cancellation, and when the queues are searched for the cancelled calls."""
 
     def run(self) -> int:
         """End the calls in queues that have changed; return the number of queues that were read."""
         control, model = self._control, self._flow_cache.fresh()
+        self._end_cancelled(model)
         expiring = {spec.dead_letter for spec in model.queues if spec.dead_letter}
         names = expiring | self._find_orphans(model)
         depths = queue_contents.depths(control, sorted(names)) if names else {}
@@ -59,20 +67,50 @@ class UnrunCalls:
             name: count for name, depth in depths.items() if (count := depth.ready + depth.delayed)
         }
         self._orphans &= {name for name, depth in depths.items() if depth.total}
+        self._note_changes(counts)
+        now = control.clock.monotonic()
+        due = [
+            name
+            for name, watched in self._watched.items()
+            if now >= max(watched.due, watched.rests_until, self._undisturbed_at)
+        ]
+        for name in due:
+            self._read(name, self._watched[name])
+        return len(due)
+
+    def _note_changes(self, counts: dict[str, int]) -> None:
+        """Decide from the lengths of the queues when they are read."""
+        now = self._control.clock.monotonic()
+        if any(counts.get(name, 0) < watched.count for name, watched in self._watched.items()):
+            self._undisturbed_at = now + COMMAND_PAUSE
         self._watched = {name: self._watched.get(name) or _Watched() for name in counts}
-        latest = control.store.journal.entries(limit=1) if counts else []
-        read = 0
+        latest = self._control.store.journal.entries(limit=1) if counts else []
+        change = latest[0].id if latest else 0
         for name, watched in self._watched.items():
-            now, state = control.clock.monotonic(), (counts[name], latest[0].id if latest else 0)
-            if state != watched.state:
-                watched.state, watched.due = (
-                    state,
-                    now + (0.0 if name in expiring else UNCHANGED_FOR),
-                )
-            if now >= max(watched.due, watched.rests_until):
-                self._read(name, watched)
-                read += 1
-        return read
+            if counts[name] > watched.count and name.endswith(DEAD):
+                watched.due = now
+            elif (counts[name], change) != (watched.count, watched.change):
+                watched.due = min(watched.due, now + COMMAND_PAUSE)
+            watched.count, watched.change = counts[name], change
+
+    def _end_cancelled(self, model: CachedFlows) -> None:
+        """After cancellations, end those calls whose processor receives no messages now."""
+        control, now = self._control, self._control.clock.monotonic()
+        if model.revision != self._revision:  # each cancellation changes it
+            position = control.store.traffic.last_cancellation()
+            if position > self._cancellation:
+                self._cancellation, self._cancelled_at = position, now + CANCELLED_AFTER
+        if now < self._cancelled_at:
+            return
+        serving = {
+            (processor.network, processor.name)
+            for processor in control.store.flows.processors()
+            if processor.status is ProcessorStatus.RUNNING and not processor.closed
+        }
+        unserved = [queue for queue, owner in model.consumers.items() if owner not in serving]
+        for queue in queues.waiting(control, unserved):
+            unrun_calls.end_cancelled(control, queue, queues.browse(control, queue))
+        self._cancelled_at = inf
 
     def _find_orphans(self, model: CachedFlows) -> set[str]:
         """Return the queues without a consumer that may contain messages."""
@@ -82,7 +120,7 @@ class UnrunCalls:
             names = [row.name for row in orphaned_queues.rows(control, "", model.owners)]
             self._orphans = set(names) - renames.present_names(control, names).keys()
             # Workers return the messages of a removed socket a moment later.
-            self._search_at = now + (UNCHANGED_FOR if is_changed else ORPHANS_INTERVAL)
+            self._search_at = now + (COMMAND_PAUSE if is_changed else ORPHANS_INTERVAL)
             self._revision = model.revision
         return self._orphans
 

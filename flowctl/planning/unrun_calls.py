@@ -105,7 +105,7 @@ def outcome(unrun: UnrunCall, at: datetime, *, has_joined: bool) -> tuple[Finish
         outputs=len(sent) + bool(arrival),
     )
     event = Event(
-        id=0, at=at, kind="call", object=call.id, action=str(status), note=f"{failure.type}: {failure.message}",
+        id=0, at=at, kind="call", object=call.id, action="failed", note=f"{failure.type}: {failure.message}",
         network=call.network, run_id=call.run_id,
     )  # fmt: skip
     has_input = message.content_type and not (
@@ -114,7 +114,7 @@ def outcome(unrun: UnrunCall, at: datetime, *, has_joined: bool) -> tuple[Finish
     return Finished(
         call=call,
         outgoing=tuple(sent),
-        events=() if is_absence else (event,),
+        events=(event,) if status is CallStatus.FAILED else (),
         given=keep(message.content_type, message.body) if has_input else StoredInput(),
         pointer=message.canvas,
     ), arrival

@@ -112,12 +112,17 @@ def send(
     made = messages(control, socket, payloads, key=key, ids=ids, run_id=run_id)
     cancelled = reuse_key(control, socket, made)
     if cancelled and (len(cancelled) == len(made) or made[0].together):
-        raise Refused(
-            f"nothing was sent: the key belongs to call {cancelled[0]}, which was cancelled",
-            remedy="send it with another key",
-        )
+        raise cancelled_key(cancelled[0])
     publish(control, socket, made, delay=delay)
     return [message.id for message in made]
+
+
+def cancelled_key(call_id: CallId) -> Refused:
+    """Return the error for a send whose key belongs to a cancelled call."""
+    return Refused(
+        f"nothing was sent: the key belongs to call {call_id}, which was cancelled",
+        remedy="send it with another key",
+    )
 
 
 def reuse_key(control: Control, socket: Socket, made: Sequence[Message]) -> list[CallId]:

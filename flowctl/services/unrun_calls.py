@@ -49,6 +49,14 @@ def end_orphaned(control: Control, queue: str, pages: Iterable[Sequence[Message]
     _end(control, queue, pages, Failure(type=REMOVED, message=reason))
 
 
+def end_cancelled(control: Control, queue: str, pages: Iterable[Sequence[Message]]) -> None:
+    """End the cancelled calls among these messages, which stay in their queue until a worker drops them."""
+    for page in pages:
+        cancelled = cancelled_ids(control, queue.partition(".")[0], page)
+        if chosen := [message for message in page if message.id in cancelled]:
+            _end(control, queue, [chosen], BY_USER)
+
+
 def end_expired(control: Control, dead: str, pages: Iterable[Sequence[Message]]) -> None:
     """End the calls of those dead letters that the broker made."""
     _end(control, dead, pages, None)

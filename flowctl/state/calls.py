@@ -23,6 +23,7 @@ from flowctl.state.fields import moment
 from flowctl.state.rows import count, delete, load, select, within
 from flowctl.state.tables import columns
 from flowctl.state.traffic_tables import (
+    IS_UNRUN,
     CallRow,
     CancelRow,
     EventRow,
@@ -337,11 +338,14 @@ class Calls(Repository):
     @writing
     def _delete(self, where: Sequence[Any], limit: int, with_cancellations: bool) -> int:
         """Delete some calls with everything that refers to them, in one short transaction."""
-        query = CallRow.select(CallRow.id, CallRow.network, CallRow.status).where(*where)
+        query = CallRow.select(CallRow.id, CallRow.network, CallRow.status, SQL(IS_UNRUN)).where(
+            *where
+        )
         rows = self.database.rows(query.order_by(CallRow.at).limit(limit))
         ids = [id_ for id_, *_ in rows]
         if with_cancellations:
-            forget_cancelled(self.database, rows)
+            # The message of a call that no worker has ended may still be queued.
+            forget_cancelled(self.database, [row[:3] for row in rows if not row[3]])
         ids += patterns_of(self.database, ids)
         forget_canvases(self.database, ids)
         for table in (ResultRow, SlotRow, FiringRow, CancelRow):

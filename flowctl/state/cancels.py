@@ -19,7 +19,7 @@ from flowctl.model.calls import Event
 from flowctl.model.ids import CallId, RunId, alone, in_network
 from flowctl.model.states import CallStatus
 from flowctl.planning.canvas_transaction import CanvasChanges
-from flowctl.state.bulk_sql import chunks, insert_new
+from flowctl.state.bulk_sql import chunks, insert_new, look_up
 from flowctl.state.canvas import close_patterns, forget_canvases, patterns_of
 from flowctl.state.canvas_tables import CanvasRow
 from flowctl.state.database import Database, Repository, reading, writing
@@ -38,6 +38,7 @@ from flowctl.state.traffic_tables import (
     SlotRow,
 )
 
+_DROPPED = "SELECT id, at FROM dropped WHERE id = {0}"
 _UNDER_WAY = (CallStatus.QUEUED, CallStatus.RECEIVED, CallStatus.RETRYING, CallStatus.RUNNING)
 
 
@@ -203,12 +204,8 @@ class Cancels(Repository):
         networks = [network] if network else self._networks()
         keys = {in_network(name, id_): id_ for id_ in ids for name in networks}
         keys |= {id_: id_ for id_ in ids}
-        earlier = [DroppedRow.at < before] if before else []
-        found: set[str] = set()
-        for some in chunks(sorted(keys)):
-            rows = select(self.database, [DroppedRow.id], DroppedRow.id.in_(some), *earlier)
-            found |= {keys[key] for (key,) in rows}
-        return found
+        rows = look_up(self.database, _DROPPED, [(key,) for key in keys])
+        return {keys[key] for key, at in rows if before is None or at < micros(before)}
 
     @writing
     def forget_dropped(self, before: datetime) -> int:

@@ -18,13 +18,17 @@ from flowctl.model.ids import CallId
 from flowctl.model.messages import Message, Outgoing
 from flowctl.planning.unrun_calls import UnrunCall, outcome
 from flowctl.state import network_links
+from flowctl.state.bulk_sql import look_up
 from flowctl.state.call_leases import leased
 from flowctl.state.canvas import Canvases
 from flowctl.state.database import reading, writing
 from flowctl.state.joins import Joins
 from flowctl.state.outbox import put
 from flowctl.state.rows import load, select
-from flowctl.state.traffic_tables import CallRow, FiringRow
+from flowctl.state.traffic_tables import CallRow
+
+_RECORDED = "SELECT id FROM call WHERE id = {0}"
+_FIRED = "SELECT call_id FROM firing WHERE call_id = {0} AND position = 0"
 
 
 class Consequences(NamedTuple):
@@ -48,13 +52,8 @@ class UnrunCalls(Canvases, Joins):
         """Record these ends, except those of calls that have ended or run: their messages are duplicates."""
         by_id = {unrun.message.id: unrun for unrun in calls}
         ended, earlier = self._sort(by_id)
-        fired = select(
-            self.database,
-            [FiringRow.call_id],
-            FiringRow.call_id.in_(ended),
-            FiringRow.position == 0,
-        )
-        joined, now = {call_id for (call_id,) in fired}, self.database.clock.now()
+        joined = {id_ for (id_,) in look_up(self.database, _FIRED, [(id_,) for id_ in ended])}
+        now = self.database.clock.now()
         outcomes = [outcome(by_id[id_], now, has_joined=id_ in joined) for id_ in ended]
         batch = [finished for finished, _ in outcomes]
         # Only the reason changes: what follows from the end was sent with the earlier one.
@@ -82,11 +81,12 @@ class UnrunCalls(Canvases, Joins):
 
     def _sort(self, calls: dict[CallId, UnrunCall]) -> tuple[list[CallId], list[CallId]]:
         """Return the calls that end now, and those that were cancelled without a worker for another reason."""
-        chosen = CallRow.id.in_(sorted(calls))
+        # Nearly all have no record, and peewee is slow with long lists.
+        known = {id_ for (id_,) in look_up(self.database, _RECORDED, [(id_,) for id_ in calls])}
+        chosen = CallRow.id.in_(sorted(known))
         records = load(self.database, Call, CallRow, chosen, order=(CallRow.id,), locked=True)
         is_leased = CallRow.id.in_(leased(self.database))
         running = {id_ for (id_,) in select(self.database, [CallRow.id], chosen, is_leased)}
-        known = {record.id for record in records}
         ended = [id_ for id_, unrun in calls.items() if id_ not in known and unrun.is_awaited]
         ended += [
             record.id

@@ -63,7 +63,8 @@ def network(*plugs: PlugSpec, ttl: float = 0.0, **fields: Any) -> NetworkSpec:
 
 @pytest.fixture
 def control(store: Store, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Control]:
-    monkeypatch.setattr(unrun_calls, "UNCHANGED_FOR", 0.0)
+    monkeypatch.setattr(unrun_calls, "COMMAND_PAUSE", 0.0)
+    monkeypatch.setattr(unrun_calls, "CANCELLED_AFTER", 0.0)
     monkeypatch.setattr(unrun_calls, "_REST_FACTOR", 0)
     monkeypatch.setattr(missing_calls, "SEARCH_INTERVAL", 0.0)
     settings = load({"FLOWCTL_HOME": str(tmp_path)})
@@ -137,6 +138,21 @@ def test_an_expired_message_fails_once_and_again_after_a_retry(control: Control)
     assert end_of(control, pending.ids[0]) == ("failed", "expired")
 
 
+def test_dead_letters_are_not_read_while_a_command_moves_them(
+    control: Control, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(unrun_calls, "COMMAND_PAUSE", 3600.0)
+    set_up(control, network(ttl=60))
+    leader = scheduler(control)
+    for name in ("first", "second"):
+        expire(control, WORK, stores.message(name))
+    assert (leader.run(), leader.run()) == (1, 0)
+    queues.retry(control, f"{WORK}.dead", ["first"])
+    assert leader.run() == 0
+    expire(control, WORK, stores.message("third"))
+    assert leader.run() == 0
+
+
 def test_a_gather_continues_without_an_expired_value(control: Control) -> None:
     set_up(control, network(SCATTER, GATHER, ttl=60))
     expire(control, SCATTERED, value(1, "a.split-b.work"))
@@ -184,6 +200,24 @@ def test_undo_of_a_purge_reopens_the_call_and_its_canvas(control: Control) -> No
     (entry,) = undo.undo(control)
     assert undo.effect(control, entry) == f"1 message back to {WORK}"
     assert (end_of(control, step.id), end_of(control, canvas)) == (("queued", ""), ("waiting", ""))
+
+
+def test_a_canvas_fails_when_a_step_is_cancelled_that_no_worker_receives(control: Control) -> None:
+    socket = set_up(control, network())
+    (canvas,) = canvases.send(control, Pipeline(steps=(Step(socket="b.work"),)), ONE)
+    (other,) = calls.send(control, socket, ONE)
+    cancellations.cancel(control, queues.peek(control, WORK)[0].id)
+    scheduler(control).run()
+    assert end_of(control, canvas) == ("failed", "cancelled")
+    assert RecordedCall(other).poll(control) is None
+
+
+def test_the_key_of_a_cancelled_canvas_is_refused(control: Control) -> None:
+    set_up(control, network())
+    program = Pipeline(steps=(Step(socket="b.work"),))
+    cancellations.cancel(control, canvases.send(control, program, ONE, key="k")[0])
+    with pytest.raises(Refused, match="which was cancelled"):
+        canvases.send(control, program, ONE, key="k")
 
 
 def test_a_message_that_returns_unnoticed_runs(control: Control) -> None:

@@ -1,13 +1,10 @@
 from __future__ import annotations
 
-from pathlib import Path
-from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any
 
 import pytest
 
 from flowctl.broker.base import QueueSpec
-from flowctl.broker.embedded.broker import EmbeddedBroker
 from flowctl.model.messages import Outgoing
 from flowctl.services import bulk_move
 from flowctl.services.control import Control
@@ -15,17 +12,15 @@ from tests.stores import message
 
 
 def test_all_is_moved_in_slices_and_told_between_them(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    control: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(bulk_move, "SLICE", 4)
-    broker = EmbeddedBroker(tmp_path / "broker.db")
+    broker = control.broker
     broker.declare([QueueSpec(name="a"), QueueSpec(name="b")])
     sent = [message(str(number), body=str(number).encode()) for number in range(10)]
     broker.publish([Outgoing(queue="a", message=each) for each in sent])
-    control = cast("Control", SimpleNamespace(broker=broker))
     heard: list[Any] = []
     assert bulk_move.move_all(control, "a", "b", lambda *words: heard.append(words)) == 10
     assert bulk_move.move_all(control, "a", "b") == 0
     assert [each.body for each in broker.peek("b")] == [each.body for each in sent]
     assert heard == [(4, 10), (8, 10)]
-    broker.close()
