@@ -24,7 +24,7 @@ from agentd.daemon_actions import (
 from agentd.exit_reasons import describe_exit, truncate
 from agentd.inputs import BuiltEnvironment, Key, Version, WorkerReport
 from flowctl.model.placement import Assignment
-from flowctl.model.states import HALTED, DeploymentStatus, Desired, WorkerStatus
+from flowctl.model.states import HALTED, DeploymentStatus, Desired
 from flowctl.planning.backoff import retry_delay
 
 KILLED_BY_USER = "was killed by a user"
@@ -309,8 +309,7 @@ def _can_stay(state: DeploymentState, worker: WorkerProcess) -> bool:
     report, version, environment = worker.report, state.version, state.environment
     if report is None or report.executor_generation < 0 or version is None:
         return False  # an older release, or too early to know
-    # A failed worker reports its error until new executors are ready, as if it were theirs.
-    if worker.environment is None or environment is None or report.status is WorkerStatus.FAILED:
+    if worker.environment is None or environment is None:
         return False
     if state.wanted and state.wanted.processor.spec.resources.gpu and not report.assigns_gpus:
         return False

@@ -59,7 +59,7 @@ def wait(
                 raise InvalidInput(f"which {kind}?", remedy=f"flowctl wait {kind} NAME")
             look: Callable[[], waiting.ConditionState] = partial(probe, control, kind, name)
             if kind == "run" and condition in ("ready", "done"):
-                look = partial(_once_recorded, RunProgress(control, name).check, name)
+                look = partial(_once_recorded, control, RunProgress(control, name).check, name)
             said = waiting.until(
                 look,
                 control.clock,
