@@ -9,7 +9,6 @@ from typing import Annotated
 
 import typer
 
-from flowctl.broker.base import Depth
 from flowctl.cli.lazy import command_app
 from flowctl.cli.output import say, show_done
 from flowctl.cli.parameters import Targets, Timeout, seconds
@@ -21,6 +20,7 @@ from flowctl.presenters import kinds
 from flowctl.services import calls, health, processors, queue_contents, queued, queues, waiting
 from flowctl.services.control import Control
 from flowctl.services.run_progress import RunProgress
+from flowctl.services.stalled_calls import StallWatch
 from flowctl.views.kinds import address
 
 app = command_app()
@@ -60,6 +60,8 @@ def wait(
             look: Callable[[], waiting.ConditionState] = partial(probe, control, kind, name)
             if kind == "run" and condition in ("ready", "done"):
                 look = partial(_once_recorded, control, RunProgress(control, name).check, name)
+            elif kind == "call" and condition in ("ready", "done"):
+                look = partial(_unless_stalled, StallWatch(control), look, name)
             said = waiting.until(
                 look,
                 control.clock,
@@ -125,9 +127,10 @@ def _exists(control: Control, kind: str, name: str, *, wanted: bool) -> waiting.
 
 def _depth(control: Control, name: str, most: int) -> waiting.ConditionState:
     full = queues.find(control, name)
-    depth = queue_contents.depths(control, [full]).get(full, Depth())
-    state = waiting.ConditionState(depth.total <= most, f"{full} contains {depth.total:,} messages")
-    needs_consumer = depth.total - depth.unacked > most  # running calls end in any case
+    depth = queue_contents.depths(control, [full]).get(full)
+    held, running = (depth.total, depth.unacked) if depth else (0, 0)
+    state = waiting.ConditionState(held <= most, f"{full} contains {held:,} messages")
+    needs_consumer = held - running > most  # running calls end in any case
     return health.with_consumer(control, full, state) if needs_consumer else state
 
 
@@ -143,6 +146,14 @@ def _done(control: Control, kind: str, name: str) -> waiting.ConditionState:
         return waiting.ConditionState(is_done, f"call {name} is {'done' if is_done else status}")
 
     return _once_recorded(control, look, name)
+
+
+def _unless_stalled(
+    stall: StallWatch, look: Callable[[], waiting.ConditionState], name: str
+) -> waiting.ConditionState:
+    if not (state := look()).done:
+        stall.check_call(name)
+    return state
 
 
 def _once_recorded(

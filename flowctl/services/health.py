@@ -238,7 +238,7 @@ def with_consumer(
     what = unserved_queue(control, queue)
     if not what:
         return state
-    network, name = _reader(control, queue)
+    network, name = consumer_of(control, queue)
     if not name:
         return _stopped_by(obstacles.Reason(what=what, remedy=f"flowctl queue peek {queue}"), state)
     found = _seen_now(control, control.store.flows.processor(name, network), NOTHING_BEFORE)
@@ -303,7 +303,7 @@ def unserved(control: Control, network: str, name: str) -> str:
     return _hindered(control, standing).sentence
 
 
-def _reader(control: Control, queue: str) -> tuple[str, str]:
+def consumer_of(control: Control, queue: str) -> tuple[str, str]:
     """Return the network and name of the processor that consumes a queue; empty if there is none."""
     flows = control.store.flows
     for socket in flows.sockets():
@@ -317,7 +317,7 @@ def _reader(control: Control, queue: str) -> tuple[str, str]:
 
 def unserved_queue(control: Control, queue: str) -> str:
     """Return why the messages of a queue are not consumed now; empty if they are."""
-    network, processor = _reader(control, queue)
+    network, processor = consumer_of(control, queue)
     return unserved(control, network, processor) if processor else f"{queue} has no consumer"
 
 

@@ -13,8 +13,9 @@ from flowctl.model.placement import Create, Retire
 from flowctl.model.reports import WorkerBeat
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
 from flowctl.planning.placement import plan
-from flowctl.services import health, processors, waiting
+from flowctl.services import calls, health, processors, sockets, waiting
 from flowctl.services.control import Control
+from flowctl.services.stalled_calls import StallWatch
 from schedulerd.fleet_health import write_health
 from tests import stores
 
@@ -142,6 +143,19 @@ def test_a_queue_needs_its_consumer(control: Control) -> None:
     control.store.fleet.report("parse.deploy1", "shop", DeploymentStatus.PAUSED)
     found = health.with_consumer(control, "shop.parse.rows", state)
     assert (found.is_blocked, found.sentence) == (True, "1 message; parse is paused")
+
+
+def test_a_call_needs_a_processor_that_can_run(control: Control) -> None:
+    apply(control)
+    schedule(control)
+    (sent,) = calls.send(control, sockets.find(control, "parse.rows"), [calls.json_payload("1")])
+    watch = StallWatch(control)
+    watch.check_call(sent)
+    with pytest.raises(Refused, match=r"stays queued: parse is pending.*there is no agent"):
+        watch.check_call(sent)
+    processors.request(control, "parse", Desired.PAUSED)
+    watch.check_call(sent)
+    watch.check_call(sent)
 
 
 def test_an_obstacle_that_passes_ends_no_wait(control: Control) -> None:
