@@ -40,6 +40,7 @@ from flowctl.services.calls import Payload
 from flowctl.services.control import Control
 from flowctl.services.replies import PendingCall, Requester
 from flowctl.services.results import RecordedCall, recorded
+from flowctl.services.stalled_calls import StallWatch
 from flowctl.views.call_tables import body_value
 from flowctl.views.table import builtin
 from flowctl.views.traces import trace_document, trace_text
@@ -172,12 +173,20 @@ def _call_each(
         raise typer.Exit(exit_codes.FAILED)
 
 
-def _await(session: Session, control: Control, pending: PendingCall, limit: float) -> Answer:
+def _await(
+    session: Session,
+    control: Control,
+    pending: PendingCall,
+    limit: float,
+    stall: StallWatch | None = None,
+) -> Answer:
     began = control.clock.monotonic()
     told = ""
 
     def tell(sentence: str) -> None:
         nonlocal told
+        if stall:
+            stall.check_call(pending.ids[0])
         if sentence != told and control.clock.monotonic() - began > 2:
             told = sentence
             say(session.flags, f"waiting: {sentence}")
@@ -282,7 +291,9 @@ def result(
 
         def answer_of(call_id: str) -> Answer:
             if wait:
-                return _await(session, control, RecordedCall(CallId(call_id)), limit)
+                return _await(
+                    session, control, RecordedCall(CallId(call_id)), limit, StallWatch(control)
+                )
             return recorded(control, queued.find(control, call_id).call)
 
         if name != "-":

@@ -19,9 +19,10 @@ from flowctl.model.messages import Failure
 from flowctl.model.naming import socket_queue, target_place
 from flowctl.model.plug_messages import SKIPPED
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.services import calls, queued, renames
+from flowctl.services import calls, health, queued, queues, renames
 from flowctl.services.control import Control
 from flowctl.services.missing_calls import MissingCall
+from flowctl.services.stalled_calls import Places, StallWatch
 from flowctl.services.waiting import ConditionState
 
 
@@ -35,6 +36,7 @@ class RunProgress:
         self._waits_for_joins = waits_for_joins
         self._control, self._name = control, name
         self._missing = MissingCall([CallId(name)])
+        self._stall = StallWatch(control)
         self._recorded = 0
         self._active_at = 0.0
         """When a call was last seen to run, to be queued, or to get its record."""
@@ -44,7 +46,7 @@ class RunProgress:
 
         Raises:
             NotFound: no call of the run is recorded yet.
-            Refused: none is queued either.
+            Refused: none is queued either, or one waits for a processor that cannot run.
         """
         control, now = self._control, self._control.clock.monotonic()
         try:
@@ -60,6 +62,7 @@ class RunProgress:
             if len(found) != self._recorded or _may_be_queued(control, found, names):
                 self._recorded, self._active_at = len(found), control.clock.monotonic()
             if now - self._active_at < queued.RECORDED_WITHIN:
+                self._stall.check(lambda: _consumers(control, names))
                 return ConditionState(False, f"{plural(missing, 'call')} not started")
         unrun = (call.failure for call in found if call.is_unrun)
         return self._done(next((why for why in unrun if why and why.type != SKIPPED.type), None))
@@ -71,6 +74,7 @@ class RunProgress:
         except NotFound as error:
             raise Refused(error.message, remedy=error.remedy) from error
         if answer is None:
+            self._stall.check_call(self._name)
             raise unrecorded
         return self._done(answer.failure)
 
@@ -82,6 +86,11 @@ class RunProgress:
         if call.status is CallStatus.WAITING and call.started_at is None:
             return self._waits_for_joins
         return call.status not in TERMINAL
+
+
+def _consumers(control: Control, names: set[str]) -> Places:
+    """Return the processors of those queues that contain messages."""
+    return [health.consumer_of(control, name) for name in queues.waiting(control, names)]
 
 
 def _missing_calls(found: Sequence[Call]) -> int:
