@@ -37,7 +37,7 @@ from flowctl.model.states import CallStatus
 from flowctl.recipe import expression
 from flowctl.recipe.canvases import renamed
 from flowctl.services import object_names, publishing, queues, sockets
-from flowctl.services.calls import Payload
+from flowctl.services.calls import Payload, cancelled_key
 from flowctl.services.control import Control
 
 MOST_NODES = 100_000
@@ -75,9 +75,15 @@ def send(
     Raises:
         InvalidInput: the tree cannot be, or it is too large.
         NotFound: there is no such socket.
+        Refused: the key belongs to a cancelled canvas.
     """
     begun = prepare(control, program, payloads, network=network, key=key, first=first)
     start(control, begun)
+    ended = control.store.traffic.ended(begun.ids()) if key else []
+    if len(ended) == len(payloads) > 0 and all(
+        call.status is CallStatus.CANCELLED for call in ended
+    ):
+        raise cancelled_key(ended[0].id)
     return begun.ids()
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
+from threading import Event
 
 from msgspec import structs
 
@@ -344,9 +345,14 @@ def return_letters(control: Control, dead: str, letters: Iterable[Message]) -> d
 
 def send_again(control: Control, dead: str, target: str, ids: Sequence[str]) -> int:
     """Send dead letters to a queue and return how many."""
-    # Reopen the record first: an outcome of a call recorded as failed would be ignored.
-    control.store.traffic.reopen(ids)
-    return queue_contents.move(control, dead, target, ids=ids)
+    # With RabbitMQ a queue seems empty while another process, such as the scheduler, reads it.
+    for pause in (0.0, 0.2, 1.0) if ids else ():
+        Event().wait(pause)
+        # Reopen the record first: an outcome of a call recorded as failed would be ignored.
+        control.store.traffic.reopen(ids)
+        if count := queue_contents.move(control, dead, target, ids=ids):
+            return count
+    return 0
 
 
 def network_of(queue: str) -> str:
