@@ -15,16 +15,27 @@ MARK = "\ufeff"
 """The byte-order mark."""
 _MARKED = ("utf-8", "utf-32-le", "utf-32-be", "utf-16-le", "utf-16-be")
 """The mark of UTF-16-LE is the beginning of that of UTF-32-LE, so it comes later."""
+_BINARY = {
+    b"PK\x03\x04": "this is a ZIP archive or a workbook (.xlsx, .ods): unpack it, or save it as CSV",
+    b"\xd0\xcf\x11\xe0": "this is an Office file (.xls): save it as CSV",
+    b"\x1f\x8b\x08": "this is a gzip file: unpack it",
+}
+"""The remedies for files that users take for text, by their first bytes."""
 
 
 class Undecodable(ValueError):
     """A byte is invalid in the encoding of its text; `line` and `column` begin at 1."""
 
-    def __init__(self, byte: int, encoding: str, name: str, line: int, column: int) -> None:
+    def __init__(
+        self, byte: int, encoding: str, name: str, line: int, column: int, start: bytes
+    ) -> None:
         character = bytes([byte]).decode("cp1252", errors="ignore")
         shown = f' ("{character}" in Windows-1252)' if character.isprintable() and character else ""
         self.reason = f"the byte 0x{byte:02X}{shown} is not {encoding.upper()}"
-        self.remedy = f"save it as UTF-8, or convert it: iconv -f WINDOWS-1252 -t UTF-8 {name}"
+        self.remedy = next(
+            (remedy for magic, remedy in _BINARY.items() if start.startswith(magic)),
+            f"save it as UTF-8, or convert it: iconv -f WINDOWS-1252 -t UTF-8 {name}",
+        )
         self.name, self.line, self.column = name, line, column
         super().__init__(f"{name}:{line}:{column}: {self.reason}; {self.remedy}")
 
@@ -63,7 +74,7 @@ def decode(content: bytes, name: str, declared: str = "") -> str:
     except UnicodeDecodeError as error:
         before = content[: error.start].decode(encoding, errors="replace").lstrip(MARK)
         line, column = before.count("\n") + 1, len(before) - before.rfind("\n")
-        raise Undecodable(content[error.start], encoding, name, line, column) from None
+        raise Undecodable(content[error.start], encoding, name, line, column, content[:4]) from None
 
 
 def encode(text: str, like: bytes, declared: str = "", *, appended: bool = False) -> bytes:
@@ -85,15 +96,18 @@ def lines(stream: BinaryIO, name: str, declared: str = "") -> Generator[str, Non
         Undecodable: a line is in another encoding, or damaged; those before it were returned.
     """
     buffered = stream if isinstance(stream, io.BufferedReader) else io.BufferedReader(stream)  # type: ignore[type-var]
-    encoding = encoding_of(buffered.peek(4)[:4], declared)
+    start = buffered.peek(4)[:4]
+    encoding = encoding_of(start, declared)
     errors = "strict" if encoding.startswith(("utf-16", "utf-32")) else "surrogateescape"
     text = io.TextIOWrapper(buffered, encoding, errors=errors, newline="")
     number = 0
     try:
         for number, line in enumerate(text, 1):
-            yield _checked(line.lstrip(MARK) if number == 1 else line, encoding, name, number)
+            yield _checked(
+                line.lstrip(MARK) if number == 1 else line, encoding, name, number, start
+            )
     except UnicodeDecodeError as error:
-        raise Undecodable(error.object[error.start], encoding, name, number + 1, 1) from None
+        raise Undecodable(error.object[error.start], encoding, name, number + 1, 1, start) from None
     finally:
         if not stream.closed:  # each wrapper would close it
             text.detach()
@@ -101,11 +115,11 @@ def lines(stream: BinaryIO, name: str, declared: str = "") -> Generator[str, Non
                 buffered.detach()
 
 
-def _checked(line: str, encoding: str, name: str, number: int) -> str:
+def _checked(line: str, encoding: str, name: str, number: int, start: bytes) -> str:
     """Return a line if all of its bytes were decoded."""
     try:
         line.encode()
     except UnicodeEncodeError as error:
         byte = ord(line[error.start]) & 0xFF  # as "surrogateescape" hides it
-        raise Undecodable(byte, encoding, name, number, error.start + 1) from None
+        raise Undecodable(byte, encoding, name, number, error.start + 1, start) from None
     return line

@@ -25,14 +25,19 @@ _DECLARED = re.compile(r'"?sep=(.)"?[,;\t]*[\r\n]*', re.IGNORECASE)
 _LINE = re.compile(r"[^\r\n]*(?:\r\n?|\n)|[^\r\n]+")
 _QUOTED = re.compile(r'(?<![^\r\n,;\t|"])"[^"]*"')
 _NUMBER = re.compile(r"\s*[-+\u20ac$\u00a3]?\s?\d[\d\s.,:/%-]*")
+_CAPTION = re.compile(r"^#|:| \d")
+"""Found in titles, but hardly in the name of a column."""
 _SAMPLE = 100
 """Rows that show what the separator is."""
 _FORMULA = ("=", "+", "-", "@", "\t", "\r", "\n")
 _QUOTING = 'put cells that contain the separator in "quotes"'
+_NOT_TEXT = "NUL bytes: the file is damaged or not text; save it again as CSV"
 _json = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 
 
-class _Malformed(ValueError):
+class Malformed(ValueError):
+    """A line of a table cannot be read without losing or changing a cell."""
+
     def __init__(self, name: str, line: int, reason: str) -> None:
         super().__init__(f"{name}:{line}: {reason}")
         self.line = line
@@ -62,34 +67,52 @@ def read(text: str, name: str, separator: str = "") -> Iterator[dict[str, str | 
 
     Cells that a row lacks are None. Columns of the same name are numbered.
 
-    >>> list(read("Prices\\n\\na;a\\n1;2,5\\n;\\n", "prices.csv"))
-    [{'a': '1', 'a_2': '2,5'}]
+    >>> list(read("Prices\\n\\nb;a;a\\nx;1;2,5\\n;;\\n", "prices.csv"))
+    [{'b': 'x', 'a': '1', 'a_2': '2,5'}]
 
     Raises:
         ValueError: before the first row, if the text is malformed or ambiguous.
     """
 
+    text = text.lstrip(MARK)
+    if text.endswith("\n\x1a"):  # the end-of-file mark that `copy` of Windows appends
+        text = text[:-1]
+
     def lines() -> Iterator[str]:
-        return (line[0] for line in _LINE.finditer(text.lstrip(MARK)))
+        return (line[0] for line in _LINE.finditer(text))
 
     def body() -> Iterator[_Record]:
         records = _records(lines(), name, found.separator, found.trims)
         return (record for record in records if record.line > found.line)
 
     found = layout(lines, name, separator)
+    if "\0" in "".join(found.names):
+        raise Malformed(name, found.line, _NOT_TEXT)
     width = _width(found.names)
     for record in body():
-        used = _width(record.cells)
-        if used > len(found.names):
-            raise ValueError(
-                f"{name}:{record.line}: the row has {used} cells, but the header has "
-                f"{len(found.names)}; {_QUOTING}, or name the separator in a first line such as sep=;"
-            )
-        width = max(width, used)
+        width = max(width, _checked_width(record, len(found.names), name))
     names = unique(found.names[:width])
     for record in body():
         if width == 1 or _width(record.cells):
             yield dict(itertools.zip_longest(names, record.cells[:width]))
+
+
+def _checked_width(record: _Record, columns: int, name: str) -> int:
+    """Return the width of a record, if it is a row of a table with so many columns."""
+    if record.cells[0].startswith("\0"):
+        raise Malformed(name, record.line, _NOT_TEXT)
+    if record.cells[0].startswith(MARK):
+        reason = "another file begins here with a byte order mark; remove it and its header"
+        raise Malformed(name, record.line, reason)
+    used = _width(record.cells)
+    if used > columns:
+        raise Malformed(
+            name,
+            record.line,
+            f"the row has {used} cells, but the header has {columns}; {_QUOTING}, or name the "
+            "separator in a first line such as sep=;",
+        )
+    return used
 
 
 def unique(names: Sequence[str]) -> list[str]:
@@ -131,7 +154,7 @@ def _best(lines: Callable[[], Iterator[str]], name: str, marks: Iterable[str]) -
     for mark in marks:
         try:
             found, is_ragged = _candidate(lines, name, mark)
-        except _Malformed as error:
+        except Malformed as error:
             errors.append(error)
             continue
         if len(found.names) > 1:
@@ -187,7 +210,7 @@ def _records(lines: Iterable[str], name: str, separator: str, trims: bool) -> It
             line = reader.line_num + 1
     except csv.Error as error:
         reason = f'invalid CSV ({error}); close each quoted cell, and write " in it as ""'
-        raise _Malformed(name, line, reason) from None
+        raise Malformed(name, line, reason) from None
 
 
 def _width(cells: Sequence[str]) -> int:
@@ -212,28 +235,28 @@ def _title(records: Sequence[_Record], name: str) -> int:
     if len(set(names)) < 2 or _NUMBER.fullmatch(names[0]):
         return 0
     is_table = bool(body) and all(len(record.cells) > 1 for record in body)
-    is_evident = is_table and _is_evident(above[0].cells[0], header, body)
+    is_caption = bool(_CAPTION.search(above[0].cells[0]))
+    is_evident = is_table and (is_caption or _has_numeric_column(header, body))
     if len(above) > max(len(body), 1) and not is_evident:
         return 0
-    # Spreadsheets fill up the row of a title with separators.
-    if header.line > above[-1].last_line + 1 or len(above[0].cells) > 1:
+    # Spreadsheets fill up the row of a title with separators, but also a header with unnamed columns.
+    is_filled = len(above[0].cells) > 1
+    if header.line > above[-1].last_line + 1 or (is_filled and is_caption):
         return len(above)
-    if not is_table:
+    if not is_table and not is_filled:
         return 0
     if not is_evident or any(map(_NUMBER.fullmatch, names)):
-        raise _Malformed(
+        remedy = "name each column in the header" if is_filled else _QUOTING
+        raise Malformed(
             name,
             header.line,
             f"the row has {len(header.cells)} cells, but the line above it has one; put an empty "
-            f"line below a title, or {_QUOTING}",
+            f"line below a title, or {remedy}",
         )
     return len(above)
 
 
-def _is_evident(title: str, header: _Record, body: Sequence[_Record]) -> bool:
-    """Return whether a line directly above a header cannot be the name of a single column."""
-    if title.startswith("#") or re.search(r":| \d", title):
-        return True
+def _has_numeric_column(header: _Record, body: Sequence[_Record]) -> bool:
     columns = zip(*(record.cells for record in (header, *body)))
     return any(all(map(_NUMBER.fullmatch, column[1:])) for column in columns)
 

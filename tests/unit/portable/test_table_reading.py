@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import gzip
+import io
+
 import pytest
 
 from flowctl.portable import charsets, tables
@@ -37,6 +40,8 @@ def rows(text: str) -> list[dict[str, str | None]]:
         'id, name, price\n1, "Äpfel, rot", 2.5\n2, a;b, 3\n',
         "Prices, 2024\n" + SEMICOLONS,
         CLEAN.replace("\n", ",,\n"),
+        "Prices,,\n" + CLEAN,
+        CLEAN + "\x1a",
     ],
     ids=lambda text: ascii(text)[:30],
 )
@@ -95,12 +100,28 @@ def test_the_encoding_is_that_of_the_mark_or_the_declared_one(encoding: str, cha
         ("name,tags\nAna,a;b\nLee, Cy,c;d\nBen,e;f\n", "3: the row has 3 cells"),
         ('id,name\n1,"Ana\n2,Ben\n', "2: invalid CSV"),
         ('id;name\n1;"Big" Ben\n', "2: invalid CSV"),
+        ("name,\nAna,new\nBen,old\n", "2: .* or name each column"),
+        ("name,\nAna,new\n", "2: .* or name each column"),
+        ("name,\nAna,\nBen,left\nCy,\nDi,\n", "3: .* or name each column"),
+        ("PK\x03\x04\x14\0\0\0", "1: NUL bytes"),
+        (CLEAN + "\0\0\0", "4: NUL bytes"),
+        (CLEAN + "\ufeff" + CLEAN, "4: another file begins here"),
     ],
     ids=lambda text: ascii(text)[:30],
 )
 def test_what_would_lose_a_cell_is_refused_before_the_first_row(text: str, message: str) -> None:
     with pytest.raises(ValueError, match=f"^a.csv:{message}"):
         next(tables.read(text, "a.csv"))
+
+
+@pytest.mark.parametrize(
+    ("content", "kind"), [(gzip.compress(b"a,b"), "gzip"), (b"PK\x03\x04\x14\0\xa4", "workbook")]
+)
+def test_packed_files_are_not_taken_for_a_code_page(content: bytes, kind: str) -> None:
+    with pytest.raises(charsets.Undecodable, match=kind):
+        charsets.decode(content, "a.csv")
+    with pytest.raises(charsets.Undecodable, match=kind):
+        list(charsets.lines(io.BytesIO(content), "a.csv"))
 
 
 def test_repeated_and_unnamed_columns_keep_their_values() -> None:
