@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import math
+from collections.abc import Callable
 from typing import Any, NoReturn
 
 
@@ -23,7 +25,21 @@ def _refuse_constant(name: str) -> NoReturn:
     raise ValueError(f"{name} is not valid JSON")
 
 
-parse = json.JSONDecoder(parse_constant=_refuse_constant, object_pairs_hook=_object).decode
+def _finite(text: str) -> float:
+    number = float(text)
+    if math.isinf(number):
+        raise ValueError(f"the number {text:.100} is out of range")
+    return number
+
+
+def parser(fraction: Callable[[str], object]) -> Callable[[str], Any]:
+    """Return a function like `parse` that reads numbers other than integers with `fraction`."""
+    return json.JSONDecoder(
+        parse_float=fraction, parse_constant=_refuse_constant, object_pairs_hook=_object
+    ).decode
+
+
+parse = parser(_finite)
 """Returns the value of a text; raises ValueError."""
 dump = json.JSONEncoder(ensure_ascii=False, allow_nan=False).encode
 """Returns a value as one line; raises ValueError or TypeError."""

@@ -116,6 +116,12 @@ def test_nothing_is_left_out(server: MailServer, message: object, error: str) ->
     assert server.recipients == []
 
 
+def test_a_recipient_beside_those_of_the_message_is_not_dropped(server: MailServer) -> None:
+    with pytest.raises(ValueError, match="to: got both 'ana@test' and 'bo@test'"):
+        load("send-email")["send"]({"to": "ana@test"}, to="bo@test", context=new_context())
+    assert server.recipients == []
+
+
 def test_addresses_beyond_ascii_need_smtputf8(server: MailServer) -> None:
     server.replies["ehlo"] = "250-test\r\n250 SMTPUTF8"
     assert send({"to": "zoë@straße.test"}) == server.recipients == ["zoë@straße.test"]

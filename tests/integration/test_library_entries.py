@@ -92,11 +92,32 @@ def test_values_of_postgres(postgres: dict[str, Any]) -> None:
         "ARRAY['\\x00ff'::bytea]": ["AP8="],
         "numrange(1, 2.5)": "[1,2.5)",
         "'[{\"a\": null}]'::jsonb": [{"a": None}],
+        "to_jsonb(ARRAY[1.50, 12345678901234567.89])": [1.5, "12345678901234567.89"],
         "NULL::date": None,
     }
     (row,) = query("SELECT " + ", ".join(f"{sql} AS v" for sql in expected))
     assert list(row.values()) == list(expected.values())
     assert query("SELECT %s::jsonb a, %s b", [{"k": "ü"}, [1]]) == [{"a": {"k": "ü"}, "b": [1]}]
+
+
+@pytest.mark.postgres
+def test_several_statements_lose_no_rows_and_are_one_transaction(postgres: dict[str, Any]) -> None:
+    query = postgres["query"]
+    assert query(
+        "CREATE TABLE item (name text); -- ; COMMIT\n"
+        "CREATE FUNCTION one() RETURNS int BEGIN ATOMIC SELECT 1; END;"
+        "DO $x$ BEGIN PERFORM 1; END $x$; SAVEPOINT a; ROLLBACK TO a;"
+        "WITH new AS (SELECT E'\\'; END') INSERT INTO item SELECT * FROM new;"
+        "SELECT name, '; END' AS \"; END\" FROM item; /* done; end */"
+    ) == [{"name": "'; END", "; END": "; END"}]
+    for sql, error in {
+        "DELETE FROM item; commit; SELECT 1 / 0": "statement 2: remove COMMIT",
+        "SELECT * FROM item; DELETE FROM item": "statement 1 returns rows",
+        "DELETE FROM item RETURNING name; SELECT 1": "statement 1 returns rows",
+    }.items():
+        with pytest.raises(ValueError, match=error):
+            query(sql)
+    assert len(query("TABLE item")) == 1
 
 
 @pytest.mark.postgres
@@ -118,6 +139,13 @@ def write(entry: str, file: Path, value: object, **options: str) -> Any:
 
 def read(entry: str, file: Path, **options: str) -> list[Any]:
     return list(load(entry)["read"](str(file), **options))
+
+
+def test_a_number_out_of_range_is_reported_with_its_line(tmp_path: Path) -> None:
+    file = tmp_path / "items.jsonl"
+    file.write_text("1.5\n[1e999]\n")
+    with pytest.raises(ValueError, match=":2: the number 1e999 is out of range"):
+        read("json-lines", file)
 
 
 def test_csv_files(tmp_path: Path) -> None:

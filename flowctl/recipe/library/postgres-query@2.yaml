@@ -11,6 +11,7 @@ processors:
         import os
         import re
         from contextlib import suppress
+        from decimal import Decimal
 
         import psycopg2
         from psycopg2 import extensions, extras
@@ -18,6 +19,12 @@ processors:
         from flowctl.portable import json_values, sql_rows
 
         _connection = None
+        _TOKEN = re.compile(
+            r"""--[^\n]*|/\*.*?\*/|e'(?:[^'\\]|\\.|'')*'|'[^']*'|"[^"]*"|(\$\w*\$).*?\1"""
+            r"|begin\s+atomic\b.*?;\s*end\b|(?P<code>\w[\w$]*|[();])",
+            re.DOTALL | re.IGNORECASE,
+        )
+        """Comments, quoted text and bodies of functions, or else a word or punctuation of the code."""
 
 
         def query(sql: str | dict, parameters: list | dict | None = None) -> list[dict]:
@@ -30,6 +37,7 @@ processors:
             global _connection
             if isinstance(sql, dict):
                 return query(**{"parameters": parameters, **sql})
+            _check(sql)
             if _connection is None or _connection.closed:
                 _connection = _connect()
             try:
@@ -52,6 +60,40 @@ processors:
             return rows
 
 
+        def _statements(sql: str) -> list[list[str]]:
+            """Return the words of each statement that are outside of parentheses, in upper case."""
+            found, depth = [[]], 0
+            for token in filter(None, (match["code"] for match in _TOKEN.finditer(sql))):
+                if token in ("(", ")"):
+                    depth += 1 if token == "(" else -1
+                elif not depth and token == ";":
+                    found.append([])
+                elif not depth:
+                    found[-1].append(token.upper())
+            return [words for words in found if words]
+
+
+        def _check(sql: str) -> None:
+            """Refuse statements that end the transaction, and those whose rows the driver would drop."""
+            statements = _statements(sql)
+            for number, words in enumerate(statements, 1):
+                if words[0] in ("COMMIT", "END", "ROLLBACK", "ABORT") and "TO" not in words:
+                    raise ValueError(f"statement {number}: remove {words[0]}; each call is one transaction")
+                is_query = words[0] in ("SELECT", "WITH", "VALUES", "TABLE", "SHOW", "EXPLAIN", "FETCH")
+                is_change = "INTO" in words or (words[0] == "WITH" and {"SET", "DELETE"} & set(words))
+                if number < len(statements) and ("RETURNING" in words or (is_query and not is_change)):
+                    raise ValueError(
+                        f"statement {number} returns rows, which only the last one may; use a separate "
+                        "call, or discard them with DO $$ BEGIN PERFORM ...; END $$"
+                    )
+
+
+        def _fraction(text: str) -> float | str:
+            """Return a number in JSON as text, like `numeric`, if a float would change it."""
+            number = float(text)
+            return number if Decimal(repr(number)) == Decimal(text) else text
+
+
         def _parameter(value: object) -> object:
             return extras.Json(value) if isinstance(value, dict) else value
 
@@ -69,7 +111,7 @@ processors:
             ((1700, 1082, 1083, 1266, 1186), (1231, 1182, 1183, 1270, 1187), str),  # numeric to interval
             ((3904, 3906, 3908, 3910, 3912, 3926), (3905, 3907, 3909, 3911, 3913, 3927), str),  # ranges
             ((1114, 1184), (1115, 1185), _timestamp),
-            ((114, 3802), (199, 3807), json_values.parse),
+            ((114, 3802), (199, 3807), json_values.parser(_fraction)),
         )
         """OIDs of types and of their arrays. Python's types would lose months, `infinity` and 24:00."""
 

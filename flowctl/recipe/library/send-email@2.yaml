@@ -31,6 +31,9 @@ processors:
             SMTP_USER and SMTP_PASSWORD.
             """
             given = _fields(message if isinstance(message, dict) else {"text": message})
+            for key, argument in (("to", to), ("subject", subject)):
+                if argument and given.get(key) and given[key] != argument:
+                    raise ValueError(f"{key}: got both {given[key]!r} and {argument!r}; give it once")
             given["to"] = given.get("to") or to or os.environ.get("MAIL_TO", "")
             given["from"] = given.get("from") or os.environ["MAIL_FROM"]
             people = {key: _addresses(key, given.get(key)) for key in _KEYS[3:]}
