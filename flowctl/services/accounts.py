@@ -253,7 +253,9 @@ def check_logins_possible(control: Control) -> None:
 def context_of(control: Control, account: Account, password: str) -> Context:
     """Return the context with which an account uses this cluster."""
     settings = control.settings
-    options = {} if is_unlimited(account) else {"exchange": "network"}
+    # Moving messages needs their content, so the scheduler does it for those who may not see that.
+    is_direct = is_unlimited(account) and (account.role in DAEMONS or not account.hides_payloads)
+    options = {} if is_direct else {"exchange": "network"}
     return Context(
         name=settings.context if settings.context != DEFAULT else account.name,
         state=with_login(settings.state, account.name, password),
