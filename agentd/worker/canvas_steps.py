@@ -100,6 +100,7 @@ def _launched(route: Route, message: Message, outcome: CallEnd, received_at: dat
         gathers=message.gathers if outcome.gathers is None else outcome.gathers,
         hops=message.hops,
         traceparent=message.traceparent,
+        due=message.due,
     )
     call = routing.waiting(route, message, received_at=received_at)
     return Finished(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import ast
 import json
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from hashlib import sha256
 
 from flowctl import __version__
@@ -25,6 +25,7 @@ _TYPES: Mapping[str, Schema] = {
     "int": {"type": "integer"},
     "float": {"type": "number"},
     "str": {"type": "string"},
+    "bytes": {"type": "string", "format": "binary"},
     "bool": {"type": "boolean"},
     "None": {"type": "null"},
     "dict": {"type": "object"},
@@ -130,15 +131,6 @@ def _snake(name: str) -> str:
 
 def _call_of(socket: Socket, name: str, components: dict[str, Schema]) -> Schema:
     """Return the operation that calls a socket; schemas that it refers to are added to the components."""
-    schema, returned = _schemas(socket)
-    arguments = socket.task.arguments if socket.task else ()
-    is_named = len(needs(arguments)) > 1 and not socket.spec.wait_all
-    bodies = (
-        {"application/json": _named_input(socket, name, components)}
-        if is_named
-        else {"application/json": as_components(schema, name, components), **_other_bodies(schema)}
-    )
-    content = {media_type: {"schema": body} for media_type, body in bodies.items()}
     return {
         "operationId": name,
         "summary": f"Call {socket.name}",
@@ -149,13 +141,13 @@ def _call_of(socket: Socket, name: str, components: dict[str, Schema]) -> Schema
                 "Idempotency-Key",
                 "Requests with the same key run the function once, while its call is on record",
             ),
-            _named_parameter(arguments, is_required=is_named),
+            *_named_parameters(socket),
         ],
-        "requestBody": {"required": is_named or _is_required(schema), "content": content},
+        "requestBody": _request_body(socket, name, components),
         "responses": {
             "200": {
                 "description": "The result of the function",
-                "content": {"application/json": {"schema": returned}},
+                "content": _content(_schemas(socket)[1]),
             },
             "202": accepted("The call was accepted"),
             "422": problem(
@@ -170,24 +162,50 @@ def _call_of(socket: Socket, name: str, components: dict[str, Schema]) -> Schema
     }
 
 
-def _other_bodies(schema: Schema) -> dict[str, Schema]:
-    """Return the schemas of bodies that are not JSON, by media type, for an input with this schema."""
-    if not schema:
-        binary = {"type": "string", "format": "binary"}
-        return {"text/plain": {"type": "string"}, "application/octet-stream": binary}
-    is_text = "string" in schema.get("type", "") and '"$ref"' not in json.dumps(schema)
-    return {"text/plain": {**schema, "type": "string"}} if is_text else {}
+def _content(schema: Schema) -> Schema:
+    """Return the media types of a value with this schema.
+
+    Generated clients handle several types badly, so those of a value of any type are only in a description.
+    """
+    if schema == _TYPES["bytes"]:
+        return {"application/octet-stream": {"schema": schema}}
+    return {"application/json": {"schema": schema}}
 
 
-def _named_parameter(arguments: Sequence[Argument], *, is_required: bool) -> Schema:
+def _request_body(socket: Socket, name: str, components: dict[str, Schema]) -> Schema:
+    if _needs_named(socket):
+        return {"required": True, "content": _content(_named_input(socket, name, components))}
+    schema = _schemas(socket)[0]
+    content = _content(as_components(schema, name, components))
+    if schema == _TYPES["str"]:
+        content["text/plain"] = {"schema": schema}
+    body: Schema = {"required": _is_required(schema), "content": content}
+    if takes_text(socket):
+        body["description"] = "JSON, text (text/plain) or bytes (application/octet-stream)"
+    return body
+
+
+def _needs_named(socket: Socket) -> bool:
+    """Return whether one value is not enough for the function of a socket."""
+    return bool(socket.task and len(needs(socket.task.arguments)) > 1 and not socket.spec.wait_all)
+
+
+def _named_parameters(socket: Socket) -> list[Schema]:
+    """Return the parameter `named` if the function has several arguments."""
+    arguments = socket.task.arguments if socket.task else ()
+    if len(arguments) < 2 or socket.spec.wait_all:
+        return []
     names = f" ({', '.join(takes(arguments))})" if takes(arguments) else ""
-    return {
-        "name": "named",
-        "in": "query",
-        "required": is_required,
-        "description": f"The body is a JSON object of the arguments of the function{names}",
-        "schema": {"type": "boolean", **({"default": True} if is_required else {})},
-    }
+    is_required = _needs_named(socket)
+    return [
+        {
+            "name": "named",
+            "in": "query",
+            "required": is_required,
+            "description": f"The body is a JSON object of the arguments of the function{names}",
+            "schema": {"type": "boolean", **({"default": True} if is_required else {})},
+        }
+    ]
 
 
 def _named_input(socket: Socket, name: str, components: dict[str, Schema]) -> Schema:

@@ -190,6 +190,7 @@ class Canvas(Struct, frozen=True, kw_only=True):
     gathers: tuple[Gather, ...] = ()
     hops: int = 0
     traceparent: str = ""
+    due: str = ""
 
 
 class Follow(dict[CallId, tuple[Outgoing, ...]]):

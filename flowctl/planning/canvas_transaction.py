@@ -155,6 +155,7 @@ class CanvasChanges:
                 gathers=canvas.gathers,
                 hops=canvas.hops + 1,
                 traceparent=canvas.traceparent,
+                due=canvas.due,
                 sent_at=self.now,
             )
             self.outgoing.append((cause, Outgoing(queue=canvas.exit, message=message)))
@@ -177,6 +178,7 @@ def _outgoing(canvas: Canvas, move: Send, now: datetime) -> Outgoing:
         canvas=Pointer(canvas.id, move.path, move.keep).text(),
         hops=canvas.hops,
         traceparent=canvas.traceparent,
+        due=canvas.due,
         sent_at=now,
     )
     return Outgoing(queue=f"{network if slash else canvas.network}.{socket}", message=message)

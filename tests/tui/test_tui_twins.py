@@ -47,7 +47,7 @@ ARGUMENTS = {
     "message.move": "orders.store.save",
     "schedule.set": "every 5m",
     "schedule.overlap": "skip",
-    "schedule.backfill": "5d to 2d",
+    "schedule.backfill": "2026-01-01 to 2026-01-02",
     "call.again": '{"n": 2}',
 }
 OPPOSITES = {"processor.resume": "processor.pause", "agent.resume": "agent.drain"}

@@ -99,14 +99,19 @@ def test_a_function_of_several_arguments_takes_an_object_with_named() -> None:
 
 
 @pytest.mark.parametrize(
-    ("signature", "others"),
+    ("signature", "media_types"),
     [
-        ("a: int", []),
-        ("a: str", ["text/plain"]),
-        ("a: bytes", ["text/plain", "application/octet-stream"]),
+        ("a: int", ["application/json"]),
+        ("a: str", ["application/json", "text/plain"]),
+        ("a: bytes", ["application/octet-stream"]),
     ],
 )
-def test_text_and_bytes_are_described_where_they_fit(signature: str, others: list[str]) -> None:
-    operation = operation_of(signature)
-    assert list(operation["requestBody"]["content"]) == ["application/json", *others]
-    assert "named" in [item["name"] for item in operation["parameters"]]
+def test_text_and_bytes_are_described_where_they_fit(
+    signature: str, media_types: list[str]
+) -> None:
+    assert list(operation_of(signature)["requestBody"]["content"]) == media_types
+
+
+def test_named_is_optional_if_one_value_is_enough() -> None:
+    parameter = operation_of("a, b=1")["parameters"][-1]
+    assert (parameter["name"], parameter["required"]) == ("named", False)
