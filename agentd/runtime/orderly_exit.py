@@ -13,7 +13,7 @@ from types import FrameType
 
 from .console import flush
 
-THREAD_SECONDS = 10.0
+THREAD_SECONDS = 5.0
 """Seconds for which the exit waits for threads that are no daemons."""
 _BUFFERED = (io.TextIOWrapper, io.BufferedWriter, io.BufferedRandom)
 _CHECK_INTERVAL = 0.05

@@ -13,6 +13,8 @@ CUT_SIGNAL = signal.SIGUSR1
 """Makes a worker interrupt its calls and end; it kills a worker of an earlier release."""
 CUT_SECONDS = GRACE + 2.0
 """Seconds after that signal at which the remaining executors are killed."""
+ACKNOWLEDGE_SECONDS = 5.0
+"""Maximum seconds for publishing the last outputs; after that, their calls are delivered again."""
 
 
 class Shutdown:
@@ -20,7 +22,7 @@ class Shutdown:
 
     def __init__(self, clock: Clock, on_change: Callable[[], None]) -> None:
         self._clock, self._on_change = clock, on_change
-        self._deadline = inf
+        self._deadline = self._acknowledge_by = inf
         self.has_begun = False
         """Whether the worker is to end."""
 
@@ -41,6 +43,10 @@ class Shutdown:
         self._deadline = min(self._deadline, self._clock.monotonic() + CUT_SECONDS)
         self._on_change()
 
-    def is_complete(self, has_executors: Callable[[], bool]) -> bool:
-        """Return whether the worker ends now."""
-        return self.has_begun and (self._clock.monotonic() >= self._deadline or not has_executors())
+    def is_complete(self, *, has_executors: bool, has_deliveries: bool) -> bool:
+        """Return whether the worker, which is to end, does so now."""
+        now = self._clock.monotonic()
+        if has_executors:
+            return now >= self._deadline
+        self._acknowledge_by = min(self._acknowledge_by, self._deadline, now + ACKNOWLEDGE_SECONDS)
+        return not has_deliveries or now >= self._acknowledge_by

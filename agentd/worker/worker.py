@@ -126,10 +126,15 @@ class Worker:
         """Serve until stopped; return the exit status."""
         self._report()
         self._committer.start()
-        while not self.shutdown.is_complete(self._executors.pool.has_executors):
+        while not (self.shutdown.has_begun and self._is_finished()):
             self._run_once()
         self._close()
         return 0
+
+    def _is_finished(self) -> bool:
+        return self.shutdown.is_complete(
+            has_executors=self._executors.pool.has_executors(), has_deliveries=bool(self._in_flight)
+        )
 
     def _run_once(self) -> None:
         now, until = self._clock.monotonic(), self._next_work()
@@ -301,6 +306,8 @@ class Worker:
             self._consumer.ack(late)
         if self._ended_runs.unconfirmed:
             self._end_cancelled()
+        if self.shutdown.has_begun and not self._in_flight:
+            self._tick_now()
 
     # Callbacks of the executor manager
 

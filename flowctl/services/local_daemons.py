@@ -325,9 +325,9 @@ def stop(
             if force and program == "agentd":
                 signal_member(member, signal.SIGINT)  # a second SIGTERM might merge with the first
         killed += _await_end(paths, group, clock, on_wait if program == "agentd" else lambda: None)
-    for member in members:
-        _stop_marker(paths, member).unlink(missing_ok=True)
     if not others:
+        for marker in paths.run.glob("up-*.stopping"):
+            marker.unlink(missing_ok=True)
         record_file(paths).unlink(missing_ok=True)
     return killed
 
