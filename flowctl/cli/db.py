@@ -14,12 +14,12 @@ import typer
 from flowctl import texts
 from flowctl.cli.flags import Flags, OutputFormat
 from flowctl.cli.lazy import command_app
-from flowctl.cli.output import json_text, save, say, show_document, show_object
+from flowctl.cli.output import json_text, refuse_names, save, say, show_document, show_object
 from flowctl.cli.parameters import Yes
 from flowctl.cli.session import Session, session_of
 from flowctl.errors import InvalidInput
 from flowctl.formatting import plural
-from flowctl.services import database, distribution
+from flowctl.services import database, distribution, missing_credentials
 from flowctl.services.control import Control, open_control
 from flowctl.settings import redact
 from flowctl.views.table import VERSION, builtin
@@ -74,6 +74,7 @@ def as_json(
 ) -> None:
     """Print all tables as a JSON document for other programs; to back up or move them, use `dump`."""
     session = session_of(ctx)
+    refuse_names(session.flags, "tables")
     with session.control() as control:
         document = {
             "version": VERSION,
@@ -145,8 +146,11 @@ def load(
         closing(texts.lines(stream, name)) as lines,
     ):
         rows = database.load_dump(control, lines, name)
+        missing = missing_credentials.warnings(control)
     said = f"{sum(rows.values()):,} rows loaded: {plural(rows['network'], 'network')}, {plural(rows['call'], 'call')}"
     _told(session.flags, said, {"loaded": rows})
+    for warning in missing:
+        say(session.flags, f"warning: {warning}")
 
 
 @contextmanager

@@ -7,8 +7,10 @@ import shutil
 import stat
 from collections.abc import Callable, Iterator
 from contextlib import closing
+from itertools import count
 from pathlib import Path
 from typing import Any
+from zipfile import ZipFile
 
 import pika
 import psycopg2
@@ -18,18 +20,21 @@ from pika.exceptions import AMQPError, ChannelClosedByBroker, ProbableAuthentica
 
 from flowctl.broker.base import QueueSpec
 from flowctl.broker.rabbit.management import RabbitAccounts
-from flowctl.cli.exit_codes import DENIED, NOT_FOUND
+from flowctl.cli.exit_codes import CONFLICT, DENIED, NOT_FOUND
 from flowctl.model.access import RIGHTS, Role
 from flowctl.model.ids import new_id
 from flowctl.model.states import AgentStatus, Desired
 from flowctl.services import accounts
+from flowctl.services.control import Control
 from flowctl.settings import load
 from flowctl.state.fields import encode
+from flowctl.state.store import open_store
 from tests import account_commands, stores
 from tests.account_commands import EVERYWHERE, IN_NETWORK, OWNER, READ
 from tests.cluster import Cluster, until
 from tests.command import Command
 from tests.inbox import outgoing
+from tests.payload_markers import OF_CALLS, OUTPUTS, has_marker, plant_marker, readable_columns
 from tests.servers.ports import free_port
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
@@ -47,6 +52,8 @@ def echo(value):
 def fail(value):
     raise ValueError(value)
 """
+HOURS = count(10, 10)
+"""Beginnings of backfills that do not overlap."""
 SPARE = ("shop.spare.queue", "orders.spare.queue")
 """Queues without a consumer."""
 
@@ -90,7 +97,7 @@ class Person(Command):
     def __init__(self, cluster: Cluster, home: Path, name: str, *options: str) -> None:
         super().__init__(home)
         self.environment["FLOWCTL_MANAGEMENT"] = cluster.env["FLOWCTL_MANAGEMENT"]
-        self.name = name
+        self.name, self.cluster = name, cluster
         self.given = cluster.flowctl("user", "add", name, *options)
         self.ok("context", "import", stdin=self.given)
         self.environment["FLOWCTL_CONTEXT"] = name
@@ -127,11 +134,8 @@ def test_the_table_contains_every_command() -> None:
     assert account_commands.USED == account_commands.LEAVES
 
 
-@pytest.mark.parametrize("role", [Role.VIEWER, Role.OPERATOR, Role.DEVELOPER, Role.ADMIN])
-def test_each_role_may_use_its_commands(
-    cluster: Cluster, people: dict[str, Person], role: Role, tmp_path: Path
-) -> None:
-    person = people[role]
+def prepared(cluster: Cluster, person: Person, tmp_path: Path) -> tuple[dict[str, str], str]:
+    """Make what the commands of the table use; return the names in them, and a changed recipe."""
     sent = {
         "call": "price.echo",
         "failed": "price.fail",
@@ -145,11 +149,13 @@ def test_each_role_may_use_its_commands(
     for name in ("call", "failed", "gone"):
         until(lambda: cluster.invoke("result", names[name]).returncode != NOT_FOUND, f"{name} ends")  # noqa: B023
     history = json.loads(cluster.flowctl("-n", "shop", "history", "-o", "json"))["items"]
+    history = [entry for entry in history if "network/shop" not in entry["objects"]]  # its lock
     workers = json.loads(cluster.flowctl("-n", "shop", "ls", "workers", "-o", "json"))["items"]
     names |= {
         "worker": next(item["name"] for item in workers if item["processor"] == "price"),
         "change": str(history[0]["id"]), "undone": str(history[2]["id"]),
-        "queued": new_id(), "new": f"new-{role}", "me": role,
+        "queued": new_id(), "new": f"new-{person.name}", "me": person.name,
+        "start": f"{(hours := next(HOURS))}h", "end": f"{hours - 2}h",
     }  # fmt: skip
     editor = tmp_path / "editor"
     editor.write_text(account_commands.EDITOR)
@@ -157,7 +163,40 @@ def test_each_role_may_use_its_commands(
     person.environment["EDITOR"] = str(editor)
     recipe = json.loads((cluster.home / "shop.yaml").read_text())
     recipe["processors"]["till"] = {"source": {"code": CODE}, "sockets": {"echo": "echo"}}
-    text = json.dumps(recipe)
+    return names, json.dumps(recipe)
+
+
+def test_a_lock_prevents_each_command_that_changes_its_network(
+    cluster: Cluster, people: dict[str, Person], tmp_path: Path
+) -> None:
+    person = people["developer"]
+    names, recipe = prepared(cluster, person, tmp_path)
+    names["new"] = "locked"
+    cluster.flowctl("lock", "network", "shop", "--reason", "audit")
+    wrong = []
+    try:
+        for right in RIGHTS[Role.DEVELOPER] & IN_NETWORK.keys():
+            for line in account_commands.lines(IN_NETWORK[right]):
+                for command in account_commands.refused(line):
+                    if account_commands.leaf(command) not in account_commands.UNLOCKED:
+                        done = person(
+                            "-n", "shop", *command.format_map(names).split(), stdin=recipe
+                        )
+                        if done.code != CONFLICT or "audit" not in done.err:
+                            wrong.append(f"{command}: {done}")
+    finally:
+        cluster.flowctl("undo")
+        with cluster.control() as control:  # for the test of the roles
+            control.broker.purge("shop.idle.echo")
+    assert not wrong, "\n".join(wrong)
+
+
+@pytest.mark.parametrize("role", [Role.VIEWER, Role.OPERATOR, Role.DEVELOPER, Role.ADMIN])
+def test_each_role_may_use_its_commands(
+    cluster: Cluster, people: dict[str, Person], role: Role, tmp_path: Path
+) -> None:
+    person = people[role]
+    names, text = prepared(cluster, person, tmp_path)
     # Every role includes what a viewer may do.
     wrong = attempt(person, READ, names, text, is_permitted=True) if role is Role.VIEWER else []
     for right, lines in IN_NETWORK.items():
@@ -174,18 +213,32 @@ def test_each_role_may_use_its_commands(
 def attempt(
     person: Person, text: str, names: dict[str, str], stdin: str = "", *, is_permitted: bool
 ) -> list[str]:
-    """Run commands of the table; return those that should have succeeded, or have been refused."""
+    """Run commands of the table; return those that should have succeeded, been refused, or been recorded."""
     wrong = []
-    for line in account_commands.lines(text):
-        for command in line if is_permitted else account_commands.refused(line):
-            given = "" if command.startswith("alerts") else stdin
-            done = person("-n", "shop", *command.format_map(names).split(), stdin=given)
-            codes = {account_commands.CODES.get(account_commands.leaf(command), DENIED)}
-            if "network" in command:  # others are hidden from accounts that are limited to some
-                codes.add(NOT_FOUND)
-            if done.code not in ({0} if is_permitted else codes):
-                wrong.append(f"{person.name}: {command}: {done}")
+    with person.cluster.control() as control:
+        for line in account_commands.lines(text):
+            for command in line if is_permitted else account_commands.refused(line):
+                given, leaf = (
+                    "" if command.startswith("alerts") else stdin,
+                    account_commands.leaf(command),
+                )
+                last = last_change(control, person)
+                done = person("-n", "shop", *command.format_map(names).split(), stdin=given)
+                codes = {account_commands.CODES.get(leaf, DENIED)}
+                if "network" in command:  # others are hidden from accounts that are limited to some
+                    codes.add(NOT_FOUND)
+                if done.code not in ({0} if is_permitted else codes):
+                    wrong.append(f"{person.name}: {command}: {done}")
+                is_change = (
+                    is_permitted and text != READ and leaf not in account_commands.UNRECORDED
+                )
+                if is_change and last_change(control, person) == last:
+                    wrong.append(f"{person.name}: {command} is not in the history")
     return wrong
+
+
+def last_change(control: Control, person: Person) -> list[int]:
+    return [entry.id for entry in control.store.journal.entries(who=person.name, limit=1)]
 
 
 @pytest.mark.parametrize("role", [Role.VIEWER, Role.OPERATOR, Role.DEVELOPER, Role.ADMIN])
@@ -304,6 +357,42 @@ def test_daemons_send_nothing_where_the_sender_may_not(
         assert not control.broker.peek(other)
 
 
+def test_delayed_messages_follow_the_rights_to_queues(people: dict[str, Person]) -> None:
+    operator, blind = people["operator"], people["blind"]
+    sent = blind.ok("send", "price.echo", '"secret"', "--delay", "60d").out.strip()
+
+    def delayed() -> int:
+        shown = people["viewer"].ok("ls", "queues", "-o", "json").out
+        return {row["name"]: row["delayed"] for row in json.loads(shown)["items"]}[
+            "shop.price.echo"
+        ]
+
+    for person in (blind, people["viewer"]):
+        shown = person.ok("show", "call", sent).out
+        assert "delayed until" in shown
+        assert "secret" not in shown
+    assert "secret" in operator.ok("queue", "peek", "price.echo").out
+    for person, statement in (
+        (blind, "SELECT message FROM timer"),
+        (people["viewer"], "SELECT message FROM timer"),
+        (operator, "DELETE FROM timer"),
+    ):
+        with (
+            closing(psycopg2.connect(load(person.environment).state)) as database,
+            pytest.raises(psycopg2.errors.InsufficientPrivilege),
+        ):
+            database.cursor().execute(statement)
+    with closing(open_store(load(people["rival"].environment).state)) as rivals:
+        assert rivals.timers.find(sent) is None
+    assert delayed() == 1
+    operator.ok("queue", "rm", "price.echo", sent)
+    assert delayed() == 0
+    operator.ok("undo")
+    assert delayed() == 1
+    operator.ok("queue", "purge", "price.echo", "--for-good", "-y")
+    assert delayed() == 0
+
+
 def test_two_teams_do_not_see_each_other(people: dict[str, Person]) -> None:
     ana, rival = people["developer"], people["rival"]
     for person, own, other in ((ana, "shop", "orders"), (rival, "orders", "shop")):
@@ -319,6 +408,40 @@ def test_two_teams_do_not_see_each_other(people: dict[str, Person]) -> None:
         assert f'"{own}"' in person.ok("ls", "networks", "-o", "json").out
         assert person("-n", other, "call", "price.echo", "1").code
         assert person("-n", own, "call", "price.echo", "1").out == "1\n"
+
+
+def test_hidden_payloads_are_in_no_output_and_no_table(cluster: Cluster, tmp_path: Path) -> None:
+    hidden = Person(
+        cluster, tmp_path / "hidden", "hidden", "--role", "admin", "--payloads", "hidden"
+    )
+    with stage(cluster, "vault") as vault:
+        ids = plant_marker(vault)
+        planted = {
+            name
+            for name, text in readable_columns(cluster.settings.state).items()
+            if has_marker(text)
+        }
+        assert planted >= {
+            "call.input", "call.failure", "result.body", "event.note", "canvas.canvas",
+            "canvas_failure.failure", "slot.message", "timer.message",
+        }  # fmt: skip
+        found = readable_columns(load(hidden.environment).state)
+        calls = "; ".join(OF_CALLS.replace("{}", call) for call in ids)
+        for line in account_commands.lines(f"{OUTPUTS}{calls}"):
+            for command in line:
+                found[command] = str(hidden("-n", "vault", *command.split(), "-o", "json"))
+        hidden.ok("report", "--payloads", "--out", str(tmp_path / "report.zip"))
+        with ZipFile(tmp_path / "report.zip") as report:
+            found["report"] = str([report.read(name) for name in report.namelist()])
+        assert not [name for name, text in found.items() if has_marker(text)]
+        for command in ("ls calls", "errors ls --full", f"show call {ids[2]}", "report"):
+            assert "refused" in found[command], command
+        assert "refused" in found["event.note"]
+        hidden.ok("-n", "vault", "queue", "purge", "idle.echo", "-y")
+        hidden.ok("undo")
+        hidden.ok("cancel", "--run", ids[3])
+        cluster.flowctl("user", "update", "hidden", "--payloads", "visible")
+        assert has_marker(hidden.ok("show", "call", ids[2], "-o", "json").out)
 
 
 def test_a_context_is_stored_privately(cluster: Cluster, people: dict[str, Person]) -> None:
