@@ -70,7 +70,7 @@ class Command:
     def close(self) -> None:
         """End what `up` started in this home."""
         if (self.home / "run" / "up.json").exists():
-            self("down")
+            self("down", "--force")
 
 
 def processes_in(home: Path) -> list[int]:

@@ -80,7 +80,7 @@ def request_agents(ctx: typer.Context, names: list[str], verb: str, *, force: bo
                 running_calls.interrupting(control, "agent", name, run) if force else run()
             )
             show_done(session.flags, "agent", name, fleet.expected(found), builtin(found))
-            if not force and (awaited := running_calls.awaited(control, verb, "agent", name)):
+            if awaited := running_calls.awaited(control, verb, "agent", name, force=force):
                 say(session.flags, awaited)
 
         for_each([_bare(name) for name in names], one)

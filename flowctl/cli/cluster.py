@@ -8,7 +8,6 @@ import sys
 import threading
 from collections.abc import Callable
 from functools import partial
-from itertools import chain
 from typing import Annotated
 
 import typer
@@ -136,8 +135,7 @@ def _reporter(
             return
         try:
             with session.control() as control:
-                found = [running_calls.workers_of(control, "agent", name) for name in agents]
-                calls = running_calls.describe(control, list(chain.from_iterable(found)))
+                calls = running_calls.describe(control, "agent", *agents)
         except FlowError:  # daemons stop without their database, too
             calls, is_readable = "running calls, if there are any", False
         if calls and calls != shown:

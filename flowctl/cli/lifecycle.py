@@ -212,8 +212,8 @@ def _act(
             sentence = f"processor {done(found, now)}"
             (shown,) = locks.with_locks(control, [found])
             show_done(session.flags, "processor", found.name, sentence, builtin(shown))
-            if not force and (
-                awaited := running_calls.awaited(control, verb, "processor", _bare(name))
+            if awaited := running_calls.awaited(
+                control, verb, "processor", _bare(name), force=force
             ):
                 say(session.flags, awaited)
 

@@ -37,7 +37,7 @@ def request_networks(
                 "unchanged": [item.name for item in done.left],
             }
             show_done(session.flags, "network", name, done.sentence(name, verb), document)
-            if not force and (awaited := running_calls.awaited(control, verb, "network", name)):
+            if awaited := running_calls.awaited(control, verb, "network", name, force=force):
                 say(session.flags, awaited)
 
         try:

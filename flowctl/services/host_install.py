@@ -387,7 +387,7 @@ def _empty(control: Control, name: str, tell: Tell) -> None:
         if agent is None or agent.status in GONE:
             return waiting.ConditionState(True, "")
         sentence = f"agent {name} finishes its running calls"
-        calls = running_calls.describe(control, running_calls.workers_of(control, "agent", name))
+        calls = running_calls.describe(control, "agent", name)
         if calls and (control.clock.now() - agent.heartbeat_at).total_seconds() < PATIENCE:
             deadline = now + PATIENCE
             sentence = (

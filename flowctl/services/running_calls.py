@@ -7,6 +7,7 @@ from typing import TypeVar
 
 from flowctl.formatting import first_of, plural
 from flowctl.model.call_queries import CallFilter
+from flowctl.model.calls import Call
 from flowctl.model.fleet import Worker
 from flowctl.model.flow import Processor
 from flowctl.model.states import ALIVE, CallStatus, WorkerStatus
@@ -32,30 +33,53 @@ def workers_of(control: Control, kind: str, name: str) -> list[Worker]:
     return [worker for worker in found if worker.pid and worker.agent in alive]
 
 
-def describe(control: Control, workers: Sequence[Worker]) -> str:
-    """Return which calls these workers run, or an empty text. Calls are recorded after a second."""
-    names = {worker.name for worker in workers}
-    calls = [
-        f"{call.id[:_SHORT_ID]} of {call.socket}"
-        for network in sorted({worker.network for worker in workers})
-        for call in control.store.traffic.calls(_running_in(network))[0]
-        if call.worker in names
-    ]
-    count = max(len(calls), sum(worker.busy for worker in workers))
-    if not count:
-        return ""
-    return plural(count, "running call") + (f" ({first_of(calls)})" if calls else "")
+def describe(control: Control, kind: str, *names: str) -> str:
+    """Return which calls these processors, networks or agents run, or an empty text."""
+    workers = [worker for name in names for worker in workers_of(control, kind, name)]
+    if kind != "agent":
+        return _of_workers(control, workers)
+    # Workers of deleted and renamed networks have no record.
+    return _text([call for call in _running(control) if call.agent in names], workers)
 
 
-def _running_in(network: str) -> CallFilter:
+def _of_workers(control: Control, workers: Sequence[Worker]) -> str:
+    names, networks = {w.name for w in workers}, sorted({w.network for w in workers})
+    calls = [call for network in networks for call in _running(control, network)]
+    return _text([call for call in calls if call.worker in names], workers)
+
+
+def _running(control: Control, network: str = "") -> list[Call]:
     running = (CallStatus.RUNNING,)
-    return CallFilter(network=network, status=running, ascending=True, limit=_MOST_READ, most=1)
+    wanted = CallFilter(network=network, status=running, ascending=True, limit=_MOST_READ, most=1)
+    return control.store.traffic.calls(wanted)[0]
 
 
-def awaited(control: Control, verb: str, kind: str, name: str) -> str:
+def _text(calls: Sequence[Call], workers: Sequence[Worker]) -> str:
+    """Count and name calls; those that started in the last second have no record yet."""
+    count = max(len(calls), sum(worker.busy for worker in workers))
+    names = [f"{call.id[:_SHORT_ID]} of {call.socket}" for call in calls]
+    return (
+        plural(count, "running call") + (f" ({first_of(names)})" if names else "") if count else ""
+    )
+
+
+def awaited(control: Control, verb: str, kind: str, name: str, *, force: bool) -> str:
     """Return a sentence about the calls that an operation waits for; empty if there are none."""
-    calls = describe(control, workers_of(control, kind, name)) if verb in ENDING else ""
-    return calls and f"{kind} {name} first finishes {calls}; to interrupt, repeat with --force"
+    if verb not in ENDING or (force and kind != "agent"):
+        return ""
+    if force:  # it reaches only workers with a record
+        known = {worker.name for worker in workers_of(control, kind, name)}
+        others = [c for c in _running(control) if c.agent == name and c.worker not in known]
+        calls, remedy = _text(others, ()), "to end them: flowctl cancel CALL"
+    else:
+        calls, remedy = describe(control, kind, name), "to interrupt, repeat with --force"
+    return calls and f"{kind} {name} first finishes {calls}; {remedy}"
+
+
+def outliving(control: Control, kind: str, name: str) -> list[str]:
+    """Return a sentence about the calls that will continue after an object is deleted, if there are any."""
+    calls = describe(control, kind, name) if kind in ("network", "processor") else ""
+    return [f"its workers first finish {calls}; to end them: flowctl cancel CALL"] if calls else []
 
 
 def of_ending_workers(control: Control, found: Sequence[Processor]) -> str:
@@ -72,7 +96,7 @@ def of_ending_workers(control: Control, found: Sequence[Processor]) -> str:
     if not workers:
         return ""
     remedy = f"flowctl kill {workers[0].name}"
-    return f"waits for {describe(control, workers)}; to interrupt: {remedy}"
+    return f"waits for {_of_workers(control, workers)}; to interrupt: {remedy}"
 
 
 def interrupting(control: Control, kind: str, name: str, end: Callable[[], T]) -> T:

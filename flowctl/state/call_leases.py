@@ -82,7 +82,7 @@ class CallLeases(Repository):
 
     @idempotent_writing
     def _reset_unattended(self) -> int:
-        return reset_running(self.database, *self._unattended())
+        return _reset_running(self.database, *self._unattended())
 
     def _unattended(self) -> list[Any]:
         alive = AgentRow.select(AgentRow.name).where(AgentRow.status.in_(sorted(ALIVE)))
@@ -97,7 +97,13 @@ class CallLeases(Repository):
         ]
 
 
-def reset_running(database: Database, *where: Any) -> int:
+def release_ended(database: Database, worker: str) -> None:
+    """Let other workers run the calls of a worker whose process has ended."""
+    _reset_running(database, CallRow.worker == worker)
+    delete(database, LeaseRow, *_ALL, LeaseRow.holder == worker)
+
+
+def _reset_running(database: Database, *where: Any) -> int:
     """Record that calls do not run any more, and return their number; their messages wait again."""
     running = [CallRow.status == CallStatus.RUNNING, *where]
     return update(database, CallRow, running, status=CallStatus.RECEIVED)

@@ -68,6 +68,15 @@ def test_force_interrupts_a_call_which_runs_again(cluster: Cluster) -> None:
         assert net.ended([sent])[sent].attempt == 2
 
 
+def test_a_call_outlives_its_network(cluster: Cluster) -> None:
+    with stage(cluster, "deleted") as net:
+        sent = start_call(net)
+        assert sent[:12] in cluster.invoke("delete", "network", "deleted", "-y", "--force").stderr
+        net.open_gate()
+        assert net.values([sent]) == [7]
+        assert net.executions() == ["7", "clean"]
+
+
 def test_a_signal_to_the_agent_interrupts_a_call_after_the_limit(cluster: Cluster) -> None:
     with stage(cluster, "limited") as net:
         sent = start_call(net)

@@ -20,7 +20,10 @@ def crash(count):
     os.kill(os.getpid(), 11)
 
 def sleep(count):
-    time.sleep(1000)
+    try:
+        time.sleep(1000)
+    finally:
+        print("cleaned", "up")
 """
 
 
@@ -60,7 +63,7 @@ def test_code_in_images_and_on_the_host_take_turns(engine: Podman, tmp_path: Pat
     )
     assert done.code == 1
     assert done.json["results"] == {"boxed.price": [[16, True, "high"]], "program.increase": [5]}
-    for text in ("pricing 4", "SIGSEGV", "it ran longer than 5 s"):
+    for text in ("pricing 4", "SIGSEGV", "it ran longer than 5 s", "cleaned up"):
         assert text in done.err
 
 

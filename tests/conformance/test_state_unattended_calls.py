@@ -25,7 +25,9 @@ def still_running(store: Store, *names: str) -> list[str]:
 
 def test_the_end_of_a_worker_resets_its_calls_so_that_they_run_again(store: Store) -> None:
     begin(store, "ended", "other")
+    store.traffic.lease_calls("ended", [CallId("ended")], 60.0)
     store.fleet.forget_worker("ended")
+    assert store.traffic.lease_calls("next", [CallId("ended")], 60.0)
     assert still_running(store, "ended", "other") == ["other"]
     known = store.traffic.finished([CallId("ended")]).get(CallId("ended"))
     assert known is None or not known.covers(1)

@@ -138,3 +138,44 @@ def test_the_daemons_import_nothing_of_the_folder_that_they_are_started_in(
             assert local_daemons.await_ready(control, members) == "ready"
     finally:
         local_daemons.stop(settings.paths, members, SystemClock())
+
+
+DRAINING = """
+import pathlib, signal, sys
+signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM, signal.SIGINT})
+print(flush=True)
+received = []
+while signal.SIGINT not in received:
+    pathlib.Path(sys.argv[1]).touch()
+    if found := signal.sigtimedwait({signal.SIGTERM, signal.SIGINT}, 0.01):
+        received.append(found.si_signo)
+print(*received)
+"""
+"""An agent that waits for a call, and prints the signals that it received."""
+
+
+def test_an_agent_with_heartbeats_is_awaited_and_signalled_again_only_by_force(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(local_daemons, "GRACE", 0.9)
+    paths = load({"FLOWCTL_HOME": str(tmp_path)}).paths
+    paths.make()
+
+    def press_ctrl_c() -> None:
+        raise KeyboardInterrupt
+
+    command = [sys.executable, "-c", DRAINING, str(paths.run / "agentd-a1.alive")]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as child:
+        assert child.stdout is not None
+        child.stdout.readline()
+        started = local_daemons.start_of(child.pid)
+        agent = local_daemons.Member(
+            name="a1", program="agentd", pid=child.pid, started=started, log=""
+        )
+        try:
+            for _ in range(2):
+                with pytest.raises(KeyboardInterrupt):
+                    local_daemons.stop(paths, [agent], SystemClock(), on_wait=press_ctrl_c)
+        finally:
+            assert local_daemons.stop(paths, [agent], SystemClock(), force=True) == []
+        assert child.stdout.read().split() == ["15", "2"]
