@@ -22,6 +22,7 @@ from flowctl.services import (
     processors,
     queues,
     recipes,
+    running_calls,
     sockets,
 )
 from flowctl.services.control import Control
@@ -57,9 +58,11 @@ def _network(control: Control, name: str, *, purge: bool, force: bool) -> Deleti
     networks.topology(control, name)
 
     def carry_out() -> Iterator[str]:
+        running = running_calls.outliving(control, "network", name)
         gone = networks.delete(control, name, purge=purge, force=force)
         counts = ", ".join(plural(count, table) for table, count in gone.items() if count)
         yield f"network {name} deleted: {counts or 'it was empty'}"
+        yield from running
         if limited := accounts.limited_to(control, name):
             yield f"valid for the next network of this name: {', '.join(limited)}"
 
@@ -81,8 +84,10 @@ def _part(
     plan = network_edits.edit(control, found.network, without(found.name))
 
     def carry_out() -> Iterator[str]:
+        running = running_calls.outliving(control, kind, name)
         network_edits.carry_out(control, plan, force=force or purge)
         yield f"{kind} {name} deleted"
+        yield from running
         if purge:
             gone = queues.delete_all(control, plan.waiting)
             yield f"{plural(gone, 'queue')} deleted with their messages"

@@ -21,6 +21,7 @@ from flowctl.services import (
     outdated_copies,
     processors,
     queues,
+    running_calls,
 )
 from flowctl.services.control import Control
 from flowctl.services.obstacles import Reason
@@ -45,6 +46,7 @@ def why(control: Control, address: str) -> tuple[Processor, list[Reason]]:
         *blocked_messages.asked(found),
         *_missing(control, found),
         *_error(found),
+        *_ending(control, found),
         *_placement(control, found),
         *_code(control, found),
         *_waiting(control, found),
@@ -75,6 +77,11 @@ def _error(found: Processor) -> Iterator[Reason]:
         yield Reason(what=found.error.strip(), remedy=remedy)
     elif found.status is ProcessorStatus.PENDING:
         yield Reason(what="its workers have not been placed yet", remedy="flowctl ls agents")
+
+
+def _ending(control: Control, found: Processor) -> Iterator[Reason]:
+    if calls := running_calls.of_ending_workers(control, [found]):
+        yield Reason(what=f"{found.name} {calls}")
 
 
 def _placement(control: Control, found: Processor) -> Iterator[Reason]:

@@ -24,7 +24,7 @@ from flowctl.model.states import (
 from flowctl.state import agent_requests
 from flowctl.state.assignments import assignments
 from flowctl.state.bulk_sql import chunks
-from flowctl.state.call_leases import reset_running
+from flowctl.state.call_leases import release_ended
 from flowctl.state.confirmations import forget_process, forget_worker
 from flowctl.state.database import (
     Database,
@@ -64,7 +64,6 @@ from flowctl.state.tables import (
     NodeRow,
     WorkerRow,
 )
-from flowctl.state.traffic_tables import CallRow
 
 
 class Fleets(Repository):
@@ -305,7 +304,7 @@ class Fleets(Repository):
     def forget_worker(self, name: str) -> None:
         """Delete the record of a worker that has ended."""
         forget_worker(self.database, name)  # its record may have been deleted with its network
-        reset_running(self.database, CallRow.worker == name)
+        release_ended(self.database, name)
         delete(self.database, WorkerRow, WorkerRow.name == name)
 
     @snapshot
