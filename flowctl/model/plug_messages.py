@@ -44,6 +44,7 @@ def child_message(
         hops=message.hops + 1,
         gathers=() if is_link else gathers,
         traceparent=message.traceparent,
+        due=message.due,
     )
 
 
@@ -78,6 +79,7 @@ def substitute(message: Message) -> Message:
         hops=message.hops,
         gathers=message.gathers,
         traceparent=message.traceparent,
+        due=message.due,
     )
 
 
