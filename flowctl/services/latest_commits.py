@@ -43,7 +43,7 @@ def _latest(control: Control, found: Sequence[Processor]) -> list[tuple[Processo
         control.may_write(Right.DEVELOP, found[0].network)
     except Denied:
         return []
-    code, moved = PlannedCode(Origin.RECIPE, lambda _file: None, is_only_host=False), []
+    code, moved = PlannedCode(control, Origin.RECIPE, lambda _file: None), []
     for processor in found:
         source = processor.spec.source
         with suppress(Refused):  # the ref was deleted

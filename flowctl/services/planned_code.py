@@ -21,6 +21,7 @@ from flowctl.model.source import is_commit, remote_ref
 from flowctl.recipe import requirements
 from flowctl.recipe.imports import foreign_packages
 from flowctl.recipe.tasks import Read, text_of
+from flowctl.services.control import Control
 from flowctl.services.git_code import Repository, remote_commits
 
 _MOVING = re.compile(r"(?:^|[\s@])git\+(?!\S+@[0-9a-f]{7,40}\b)")
@@ -38,9 +39,10 @@ class Origin(Enum):
 class PlannedCode:
     """Fixes and checks the code of one plan; each repository is listed once."""
 
-    def __init__(self, origin: Origin, read: Read, *, is_only_host: bool) -> None:
-        """With `is_only_host` all agents run on this machine, so they lack the folders that it lacks."""
-        self._origin, self._read, self._is_only_host = origin, read, is_only_host
+    def __init__(self, control: Control, origin: Origin, read: Read) -> None:
+        self._origin, self._read, self._is_remote = origin, read, control.is_remote
+        self._is_only_host = not control.settings.shared
+        """Whether all agents run on this machine, and so lack the folders that it lacks."""
         self._listed: dict[str, dict[str, str] | None] = {}
         self.warnings: list[str] = []
 
@@ -108,6 +110,8 @@ class PlannedCode:
     def _list(self, spec: ProcessorSpec) -> dict[str, str] | None:
         """Return the commits of the refs of a repository; None if it cannot be read here."""
         url = spec.source.url
+        if self._is_remote:
+            return None
         if url not in self._listed:
             try:
                 self._listed[url] = remote_commits(url)

@@ -223,7 +223,7 @@ def plan(
         Refused: the code of a processor does not exist.
     """
     found, revision = since or _present(control, recipe.spec.name)
-    code = PlannedCode(origin, source_text, is_only_host=not control.settings.shared)
+    code = PlannedCode(control, origin, source_text)
     spec, notes = code.fix(recipe.spec, found), list[str]()
     if found and origin is not Origin.EDIT:
         spec, notes = operating_state.keep(control, spec, found, recipe.resumed)

@@ -8,7 +8,7 @@ import signal
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
@@ -145,7 +145,8 @@ class Cockpit(App[None], inherit_bindings=False):
         with open_control(
             settings, name="flowctl ui", clock=self.clock, patience=PATIENCE
         ) as control:
-            yield control.limited(self.options.token) if self.options.token else control
+            own = replace(control, is_remote=self.is_remote)
+            yield own.limited(self.options.token) if self.options.token else own
 
     @property
     def readonly(self) -> bool:

@@ -109,9 +109,9 @@ def test_autoscaling_is_not_part_of_a_version(control: Control, store: Store) ->
     found = store.flows.processor("parse", "shop")
     store.flows.rewrite("shop", "parse", replace(found.spec, cpus=8), receipt=None)
     assert [cpus(control, f"shop@{number}") for number in (1, 2, 3)] == [1, 1, 8]
-    for number in (2, 1):
+    for number, expected in ((2, 3), (1, 1)):  # within the bounds of version 2; version 1 has none
         versions.restore(control, f"shop@{number}")
-        assert processors.find(control, "parse").spec.cpus == 3, "the load, within the bounds"
+        assert processors.find(control, "parse").spec.cpus == expected
 
 
 def test_changes_by_earlier_releases_are_complete(control: Control, store: Store) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import json
 from pathlib import Path
 from typing import Any
@@ -129,6 +130,11 @@ def test_an_unreadable_repository_keeps_its_commit(me: Control, repository: Repo
     assert planned.changes.is_empty
     assert planned.warnings[0].startswith(f"cannot read {repository.url}")
     assert processors.restart(me, "p").spec.source.commit == repository.first
+
+
+def test_a_remote_user_does_not_run_git_here(me: Control, repository: Repository) -> None:
+    apply(dataclasses.replace(me, is_remote=True), git(repository))
+    assert spec(me).source.commit == ""
 
 
 def test_without_a_commit_new_workers_follow_those_that_run(me: Control, tmp_path: Path) -> None:
