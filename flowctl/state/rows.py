@@ -119,7 +119,7 @@ def find(
     if not found:
         raise NotFound(kind, name, near=_nearest(database, table, name, network))
     if len(found) > 1:
-        places = ", ".join(cast("Any", item).network for item in found)
+        places = ", ".join(sorted(cast("Any", item).network for item in found))
         raise InvalidInput(
             f'{kind} "{name}" is in several networks: {places}', remedy=f"use NETWORK/{name}"
         )
