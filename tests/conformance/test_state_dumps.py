@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import sqlite3
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -78,25 +79,20 @@ def test_new_rows_are_numbered_after_the_loaded_ones(
 
 
 def test_a_dump_of_an_older_schema_is_migrated(dump: list[str], other: Store) -> None:
-    header = json.loads(dump[0]) | {"schema": 14}
-    older = [json.dumps(header), *dump[1:]]
-    newer = {
-        "worker": ("generation", "requested_restarts"),
-        "journal": ("version", "comment"),
-        "network": ("description", "comments"),
-    }
-    for table, columns in newer.items():
-        place = next(i for i, line in enumerate(dump) if line.startswith(f'{{"table":"{table}"'))
-        part = json.loads(dump[place])
-        kept = [i for i, column in enumerate(part["columns"]) if column not in columns]
-        part["columns"] = [part["columns"][i] for i in kept]
-        older[place] = json.dumps(part)
-        while older[place := place + 1].startswith("["):  # its rows
-            row = json.loads(older[place])
-            older[place] = json.dumps([row[i] for i in kept])
-    tables = ("token", "account", "secret_key", "secret", "object_lock", "library")
-    missing = tuple(f'{{"table":"{name}"' for name in tables)
-    older = [line for line in older if not line.startswith(missing)]
+    with closing(sqlite3.connect(":memory:")) as released:
+        released.executescript((Path(__file__).parents[1] / "released/sqlite.sql").read_text())
+        query = "SELECT t.name, c.name FROM sqlite_master AS t, pragma_table_info(t.name) AS c"
+        known = set(released.execute(query))
+    older, kept = [json.dumps(json.loads(dump[0]) | {"schema": 14})], list[int]()
+    for line in dump[1:-1]:
+        part = json.loads(line)
+        if isinstance(part, dict):
+            kept = [i for i, name in enumerate(part["columns"]) if (part["table"], name) in known]
+            part["columns"] = [part["columns"][i] for i in kept]
+        else:
+            part = [part[i] for i in kept]
+        older += [json.dumps(part)] if kept else []
+    older.append(dump[-1])
     other.dumps.load(iter(older), "dump")
     other.check_schema()
     assert rows_of(dumped(other)) == rows_of(dump)
