@@ -7,9 +7,10 @@ from typing import Any
 
 import pytest
 
-from flowctl.errors import Denied, InvalidInput, NotFound
+from flowctl.errors import Denied, InvalidInput, NotFound, StateDenied, StateUnavailable
 from flowctl.model.access import Role, Token
 from flowctl.model.call_queries import CallFilter
+from flowctl.model.flow import Task
 from flowctl.model.states import Desired
 from flowctl.presenters import kinds
 from flowctl.services import (
@@ -28,6 +29,7 @@ from flowctl.services import (
     undo,
 )  # fmt: skip
 from flowctl.services.control import Control
+from flowctl.tui.background_reads import Link, Reading
 from tests.stores import NOON, apply, beat, shop
 
 Act = Callable[[Control], Any]
@@ -147,3 +149,16 @@ def test_logs_of_daemons_are_not_shown_to_a_limited_user(control: Control) -> No
         logs.permitted(limited, logs.Filter(network="mail"))
     with pytest.raises(InvalidInput, match="several networks"):
         logs.permitted(control.limited(token(Role.VIEWER, "shop", "mail")), logs.Filter())
+
+
+def test_a_reset_without_an_override_is_recorded(control: Control) -> None:
+    """It replaces the workers."""
+    task = Task(processor="parse", name="rows", module="m", source="")
+    control.store.flows.save_tasks("shop", "parse", [task])
+    sockets.override(control.acting("cli"), "shop/parse.rows", "")
+    assert change_log.history(control)[0].objects == ("processor/parse",)
+
+
+def test_the_cockpit_does_not_take_a_refusal_for_an_outage() -> None:
+    assert Reading(error=StateDenied("refused")).link(NOON, 1.0) is Link.FAILED
+    assert Reading(error=StateUnavailable("silent")).link(NOON, 1.0) is Link.LOST
