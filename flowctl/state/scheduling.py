@@ -102,7 +102,11 @@ class Scheduling(Repository):
         rows = [(socket, micros(due), "", now, True) for due in due_times]
         names = ("socket", "due_at", "call_id", "waiting_since", "backfill")
         again = ", ".join(f"{name} = excluded.{name}" for name in names[2:])
-        rule = f"ON CONFLICT (socket, due_at) DO UPDATE SET {again}"
+        # The scheduler may have sent a due time since the caller read it.
+        rule = (
+            f"ON CONFLICT (socket, due_at) DO UPDATE SET {again} WHERE fire.call_id = '' OR EXISTS"
+            f" (SELECT 1 FROM call WHERE id = fire.call_id AND status = '{CallStatus.CANCELLED}')"
+        )
         insert_rows(self.database, "fire", names, rows, rule)
 
     @reading

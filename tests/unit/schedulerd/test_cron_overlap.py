@@ -191,6 +191,13 @@ def test_a_backfill_respects_overlap_and_a_pause_stops_it(floor, overlap):
     assert (again.due, again.id == cancelled.id) == (cancelled.due, False)
 
 
+def test_a_backfill_does_not_repeat_a_due_time_that_was_sent_meanwhile(plain):
+    plain.schedule(every=10)
+    assert plain.after(10) == 1
+    plain.control.store.scheduling.backfill(QUEUE, [plain.clock.now()])
+    assert plain.after(1) == 0
+
+
 def test_a_long_backfill_is_sent_in_parts(plain):
     plain.schedule(cron="* * * * *")
     plain.backfill("2026-03-09", "2026-03-09")
