@@ -75,6 +75,8 @@ class Control:
     """The author of changes; daemons have none, and their changes are not in the history."""
     token: Token | None = None
     """Limits what this control reads and changes; None: nothing but its accounts at the servers does."""
+    is_remote: bool = False
+    """Whether the user is on another machine, and must not use the programs and keys of this one."""
 
     @property
     def who(self) -> str:
