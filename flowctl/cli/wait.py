@@ -14,6 +14,7 @@ from flowctl.cli.output import say, show_done
 from flowctl.cli.parameters import Targets, Timeout, seconds
 from flowctl.cli.session import session_of
 from flowctl.errors import InvalidInput, NotFound
+from flowctl.formatting import plural
 from flowctl.model.ids import is_id
 from flowctl.model.states import TERMINAL
 from flowctl.presenters import kinds
@@ -129,7 +130,7 @@ def _depth(control: Control, name: str, most: int) -> waiting.ConditionState:
     full = queues.find(control, name)
     depth = queue_contents.depths(control, [full]).get(full)
     held, running = (depth.total, depth.unacked) if depth else (0, 0)
-    state = waiting.ConditionState(held <= most, f"{full} contains {held:,} messages")
+    state = waiting.ConditionState(held <= most, f"{full} contains {plural(held, 'message')}")
     needs_consumer = held - running > most  # running calls end in any case
     return health.with_consumer(control, full, state) if needs_consumer else state
 

@@ -40,9 +40,13 @@ BYTES = "application/octet-stream"
 QUEUED = "the call waits in its queue"
 UNHEARD = "nothing is on record: the call waits in its queue, or its record is gone"
 """The same for a call from elsewhere, which may have ended long ago or never existed."""
-_QUEUED_AGAIN = "the call was sent again and waits in its queue"
-WAITS_AGAIN = (_QUEUED_AGAIN, f"the call is {CallStatus.RETRYING}")
-"""The beginnings of the sentences about a recorded call whose message waits for a worker."""
+_SENTENCES = {
+    CallStatus.QUEUED: "the call was sent again and waits in its queue",
+    CallStatus.RETRYING: "the call is retrying: it waits for its next attempt",
+    CallStatus.JOINED: "its value was used by a call of another run",
+}
+WAITS_AGAIN = (_SENTENCES[CallStatus.QUEUED], _SENTENCES[CallStatus.RETRYING])
+"""The sentences about a recorded call whose message waits for a worker."""
 _KEY_CHECK = 2.0
 """Seconds that a send with a key waits for the database."""
 
@@ -54,6 +58,14 @@ class Payload(Struct, frozen=True, kw_only=True):
     content_type: str = JSON
     argument: str = ""
     """The argument that it fills; empty means the whole input."""
+
+
+class KeyCheck(Struct, frozen=True):
+    """What earlier sends with the same key mean for some messages."""
+
+    to_send: Sequence[Message]
+    cancelled: Sequence[CallId] = ()
+    """The calls that a user has cancelled."""
 
 
 def json_payload(text: str | bytes, *, argument: str = "") -> Payload:
@@ -110,10 +122,10 @@ def send(
         Refused: the key belongs to a cancelled call, so nothing would run.
     """
     made = messages(control, socket, payloads, key=key, ids=ids, run_id=run_id)
-    cancelled = reuse_key(control, socket, made)
-    if cancelled and (len(cancelled) == len(made) or made[0].together):
-        raise cancelled_key(cancelled[0])
-    publish(control, socket, made, delay=delay)
+    check = reuse_key(control, socket, made, delay=delay)
+    if check.cancelled and (len(check.cancelled) == len(made) or made[0].together):
+        raise cancelled_key(check.cancelled[0])
+    publish(control, socket, check.to_send, delay=delay)
     return [message.id for message in made]
 
 
@@ -125,14 +137,18 @@ def cancelled_key(call_id: CallId) -> Refused:
     )
 
 
-def reuse_key(control: Control, socket: Socket, made: Sequence[Message]) -> list[CallId]:
-    """Prepare to send messages with a key; return those whose earlier calls a user has cancelled.
+def reuse_key(
+    control: Control, socket: Socket, made: Sequence[Message], *, delay: float = 0.0
+) -> KeyCheck:
+    """Prepare to send messages with a key.
 
-    Earlier calls whose messages expired or were purged have never run, and are reopened.
+    Earlier calls whose messages expired or were purged have never run, and are reopened. Workers recognize
+    repeats, but two kinds must not be sent: one would overtake its delayed original, and a delayed one could
+    outlast the record of the call that has run.
     """
     ids = [message.id for message in made if message.keyed]
     if not ids:
-        return []
+        return KeyCheck(made)
     control.may_write(Right.SEND, socket.network)
     traffic = control.store.traffic
     # Messages are accepted while the database is unavailable; workers check the key in any case.
@@ -147,12 +163,16 @@ def reuse_key(control: Control, socket: Socket, made: Sequence[Message]) -> list
         if again := sorted(unrun - cancelled):
             traffic.restore(again, sent_at=made[0].sent_at)
         ran = {call.id: call.status for call in ended if not call.is_unrun}
-        return [
-            id_
-            for id_ in ids
-            if (ran[id_] is CallStatus.CANCELLED if id_ in ran else id_ in cancelled)
-        ]
-    return []
+        repeats = control.store.timers.delayed(socket.queue, ids).union(ran if delay else ())
+        return KeyCheck(
+            [message for message in made if message.id not in repeats],
+            [
+                id_
+                for id_ in ids
+                if (ran[id_] is CallStatus.CANCELLED if id_ in ran else id_ in cancelled)
+            ],
+        )
+    return KeyCheck(made)
 
 
 def messages(
@@ -228,10 +248,8 @@ def _sentence(known: Sequence[Call]) -> str:
     if not known:
         return QUEUED
     call = known[-1]
-    if call.status is CallStatus.QUEUED:
-        return _QUEUED_AGAIN
-    if call.status is CallStatus.JOINED:
-        return "its value was used by a call of another run"
+    if call.status in _SENTENCES:
+        return _SENTENCES[call.status]
     if call.status is CallStatus.WAITING and call.started_at is not None:
         return f"{call.socket} is running; flowctl trace {call.id} shows its progress"
     if call.status is CallStatus.WAITING:

@@ -268,10 +268,10 @@ class Requester(ProcessBound):
         messages = calls.messages(
             self._control, socket, payloads, key=key, ids=ids, reply_to=self._listen()
         )
-        calls.reuse_key(self._control, socket, messages)
         pending = PendingCall(
             [message.id for message in messages], expects_reply=True, socket=socket
         )
+        messages = list(calls.reuse_key(self._control, socket, messages).to_send)
         pending.times = times
         self._remember([pending])
         if times is not None:

@@ -114,6 +114,12 @@ class Timers(Repository):
             found |= dict(self.database.rows(query))
         return found
 
+    @reading
+    def delayed(self, queue: str, ids: Iterable[str]) -> set[str]:
+        """Return those of these calls that have a timer for a queue."""
+        query = "SELECT message_id FROM timer WHERE message_id = {0} AND queue = {1}"
+        return {id_ for (id_,) in look_up(self.database, query, [(id_, queue) for id_ in ids])}
+
     def messages(self, queue: str, limit: int, offset: int = 0) -> list[Message]:
         """Return the messages that wait for a queue, with `delayed_until`, in the order of their due times."""
         return [_listed(timer) for timer in self._page(queue, None, limit, offset)]
