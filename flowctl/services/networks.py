@@ -42,25 +42,27 @@ def delete(
 ) -> dict[str, int]:
     """Delete a network with everything in it, and return the number of deleted rows by table.
 
-    `purge` also deletes its calls, events and queues, and moves waiting messages to the trash;
-    `force` leaves the messages in their queues.
+    `purge` also deletes its calls, events and queues, and moves waiting messages to the trash, whose calls stay
+    on record as cancelled; `force` leaves the messages in their queues.
 
     Raises:
         Refused: messages wait in its queues, and neither option is given.
     """
     control.may_write(Right.DEVELOP, name)
-    whole = topology(control, name)
+    names = queues.of_topology(topology(control, name))
     if purge:
         if control.author is not None:
             changed = differences(diff(control.store.flows.spec(name), None))
             entry = change_log.entry_of(control, "delete", "", name, changed)
             control.store.journal.check_locks(entry)
         control.store.flows.refuse_needed(name)
+        orphans = [row.name for row in orphaned_queues.rows(control, name, names)]
+        names += queues.waiting(control, orphans)
         # First, because this can be undone: if the command is interrupted here, the network still exists.
-        queues.throw_all(control, queues.of_topology(whole))
+        queues.throw_all(control, names)
     elif not force:
         refuse_while_waiting(
-            queues.waiting(control, queues.of_topology(whole)),
+            queues.waiting(control, names),
             name,
             "add --purge to drop them, or --force to leave them in their queues",
         )
@@ -77,9 +79,9 @@ def delete(
 
     gone = control.store.journal.locked(act)
     if purge:
-        gone = gone | {"queue": queues.delete_all(control, queues.of_topology(whole))}
+        gone = gone | {"queue": queues.delete_all(control, names)}
     elif force:
-        orphaned_queues.record(control, _filled(control, queues.of_topology(whole)))
+        orphaned_queues.record(control, _filled(control, names))
     return gone
 
 

@@ -9,7 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from flowctl.model.messages import REMOVED, Failure
+from peewee import SQL
+
+from flowctl.model.messages import PURGED, REMOVED, Failure
 from flowctl.model.states import ALIVE, CallStatus, Desired
 from flowctl.state.database import Database
 from flowctl.state.locks import remove_lock
@@ -27,6 +29,7 @@ from flowctl.state.tables import (
     table_name,
 )
 from flowctl.state.traffic_tables import (
+    IS_UNRUN,
     CallRow,
     ClaimRow,
     EventRow,
@@ -120,7 +123,9 @@ def _purge(database: Database, network: str) -> dict[str, int]:
     calls = CallRow.select(CallRow.id).where(CallRow.network == network)
     results = delete(database, ResultRow, ResultRow.call_id.in_(calls))
     events = delete(database, EventRow, EventRow.network == network)
-    gone = delete(database, CallRow, CallRow.network == network)
+    # The calls of purged messages have just ended, and whoever waits for them reads these records.
+    is_purged = SQL(IS_UNRUN) & CallRow.error.startswith(f"{PURGED}:")
+    gone = delete(database, CallRow, CallRow.network == network, ~is_purged)
     return {"call": gone, "result": results, "event": events}
 
 
