@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Sequence
-from functools import partial
+from functools import lru_cache, partial
 
 from starlette.requests import Request
 from starlette.responses import Response
@@ -36,6 +36,8 @@ _TRACEPARENT = 55
 """Characters of this header."""
 _SMALL = 100_000
 """Bytes of a body that is read before the token is checked."""
+_FOLLOWED = 10_000
+"""Calls without a record that are followed from one request for their result to the next."""
 
 
 class Calls:
@@ -44,6 +46,7 @@ class Calls:
     def __init__(self, session: ClientSession, limits: Limits) -> None:
         self._session = session
         self._limits = limits
+        self._missing = lru_cache(_FOLLOWED)(lambda call_id: MissingCall([call_id]))
 
     async def call(self, request: Request) -> Response:
         """Call a socket, and return its result, or the address of the result."""
@@ -129,7 +132,7 @@ class Calls:
         return _result(answer)
 
     async def result(self, request: Request) -> Response:
-        """Return the result of a call, or 202 if it has none yet."""
+        """Return the result of a call, 202 if it has none yet, or 404 once it is clear that none will come."""
         call_id = call_id_of(request)
 
         def look() -> Answer | None:
@@ -139,7 +142,11 @@ class Calls:
                 call = calls.find(control, call_id)
             except NotFound:
                 # It is still queued, or never existed: nothing shows its network.
-                return MissingCall([call_id]).cancelled(control.limited(token), at_once=True)
+                missing = self._missing(call_id)
+                answer = missing.cancelled(control.limited(token), at_once=True)
+                if answer is None:
+                    missing.outcome(control)  # only for its error: the token may not see the call
+                return answer
             check(token, Right.READ, call.network)
             return RecordedCall(call.id).poll(control)
 

@@ -50,12 +50,12 @@ class MissingCall:
         if now < self._search_at or not is_id(self._ids[-1]):
             return None
         was_missing, self._was_missing = self._was_missing, False
-        try:
-            with suppress(Unavailable):
-                return self._search(control, was_missing=was_missing)
-            return None
-        finally:
-            self._search_at = control.clock.monotonic() + SEARCH_INTERVAL
+        answer = None
+        with suppress(Unavailable):
+            answer = self._search(control, was_missing=was_missing)
+        # Not after the error, so that asking again raises it again.
+        self._search_at = control.clock.monotonic() + SEARCH_INTERVAL
+        return answer
 
     def _search(self, control: Control, *, was_missing: bool) -> Answer | None:
         if not self._is_searchable(control):
