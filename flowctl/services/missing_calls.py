@@ -16,7 +16,8 @@ from flowctl.services.control import Control
 CANCELLED_WITHIN = 5.0
 """Seconds after which all started calls of a cancelled run are recorded."""
 SEARCH_INTERVAL = 10.0
-"""Seconds before the first search for the message of a call, and between searches."""
+"""Seconds before the first search for the message of a call, and between searches until it is found."""
+_SHORT_QUEUE = 1000
 _CANCELLED = Failure(type="cancelled", message="a user cancelled it while it was queued")
 
 
@@ -27,6 +28,7 @@ class MissingCall:
         self._ids, self._socket, self._queue = ids, socket or "the call", queue
         self._search_at: float | None = None
         self._was_missing = False
+        self._interval = SEARCH_INTERVAL
 
     def cancelled(self, control: Control, *, at_once: bool = False) -> Answer | None:
         """Return the outcome if the calls were cancelled long enough ago to be recorded if they ran, or `at_once`."""
@@ -55,7 +57,9 @@ class MissingCall:
                 return self._search(control, was_missing=was_missing)
             return None
         finally:
-            self._search_at = control.clock.monotonic() + SEARCH_INTERVAL
+            self._search_at = control.clock.monotonic() + (
+                SEARCH_INTERVAL if self._was_missing else self._interval
+            )
 
     def _search(self, control: Control, *, was_missing: bool) -> Answer | None:
         if not self._is_searchable(control):
@@ -73,18 +77,18 @@ class MissingCall:
                 remedy="its record was deleted or never kept (`track`), or the broker dropped it: flowctl doctor",
             ) from error
         if not call.is_unrun:
+            self._interval *= 2
             return None
         return Answer(id=call.id, socket=call.socket, status=call.status, failure=call.failure)
 
     def _is_searchable(self, control: Control) -> bool:
         """Return whether a search is cheap, and would not miss a message that a worker holds."""
-        if self._queue or not control.settings.broker.startswith("embedded:"):
-            names = (
-                [self._queue]
-                if self._queue
-                else [row.name for row in queues.rows_of(control) if row.role != "dead"]
-            )
-            if queues.waiting(control, names):
+        if self._queue and queues.waiting(control, [self._queue]):
+            return False
+        if not self._queue and not control.settings.broker.startswith("embedded:"):
+            # RabbitMQ is searched by reading its queues, which disturbs their consumers.
+            rows = [row for row in queues.counted(control) if row.ready and row.role != "dead"]
+            if any(row.consumers or row.held > _SHORT_QUEUE for row in rows):
                 return False
         fleet = control.store.fleet
         silent = {agent.name for agent in fleet.agents() if agent.status is AgentStatus.SUSPECT}

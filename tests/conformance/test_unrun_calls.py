@@ -228,6 +228,21 @@ def test_a_message_that_returns_unnoticed_runs(control: Control) -> None:
     assert end_of(control, call_id) == ("finished", "")
 
 
+def test_waiting_ends_after_a_purge_that_died_before_it_recorded_the_call(
+    control: Control, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (call_id,) = calls.send(control, set_up(control, network()), ONE)
+
+    def die(point: str) -> None:
+        if point == "trash.moved":
+            raise SystemExit
+
+    monkeypatch.setattr("flowctl.services.trash.reach", die)
+    with pytest.raises(SystemExit):
+        queues.purge(control, WORK)
+    assert RecordedCall(call_id).wait(control, 60).status is CallStatus.CANCELLED
+
+
 def test_a_purged_duplicate_changes_nothing(control: Control) -> None:
     (call_id,) = calls.send(control, set_up(control, network()), ONE)
     control.store.traffic.commit([stores.finished(call_id)])
