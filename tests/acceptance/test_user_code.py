@@ -130,8 +130,9 @@ def outcome(net: Stage, socket: str) -> Call:
         ("loops", "timeout", "it ran longer than 4 s", 1),
         ("nan", "result", "the result cannot be sent as JSON", 1),
         ("odd", "result", "the result cannot be sent as JSON", 1),
-        ("deep", "result", "the result cannot be sent as JSON", 1),
+        # Before "deep": memory that an earlier call has left gives it a second attempt.
         ("eats", "MemoryError", "", 1),
+        ("deep", "result", "the result cannot be sent as JSON", 1),
         ("closes", "killed", "", 3),
     ],
 )

@@ -217,6 +217,11 @@ def test_changes_are_recorded_for_the_account(team: Team, tmp_path: Path) -> Non
 # The server and its roles
 
 
+def direct_url(server: PostgresServer, team: Team, login: str) -> str:
+    """Return a URL that bypasses a pooler, which has its own logins and connections."""
+    return server.url_of(team.database).replace("flow@", f"{login}@")
+
+
 def test_a_password_is_required_and_stored_as_a_verifier(
     team: Team, shared_postgres: PostgresServer
 ) -> None:
@@ -225,9 +230,12 @@ def test_a_password_is_required_and_stored_as_a_verifier(
     rules = shared_postgres.folder / "data" / "pg_hba.conf"
     rules.write_text(f"host all carl 127.0.0.1/32 scram-sha-256\n{rules.read_text()}")
     team.superuser("SELECT pg_reload_conf()")
-    url = team.url("carl").replace("carl@", "carl:{}@")
+    url = direct_url(shared_postgres, team, "carl:{}")
     assert psycopg2.connect(url.format("secret")).closed == 0
-    with team.store("carl") as store, pytest.raises(Denied):
+    with (
+        closing(open_store(direct_url(shared_postgres, team, "carl"))) as store,
+        pytest.raises(Denied),
+    ):
         store.accounts.current()
     with closing(open_store(url.format("secret"))) as store:
         store.accounts.set_password("carl", "new one")
@@ -238,9 +246,9 @@ def test_a_password_is_required_and_stored_as_a_verifier(
     assert psycopg2.connect(url.format("new%20one")).closed == 0
 
 
-def test_a_deleted_account_is_gone(team: Team) -> None:
+def test_a_deleted_account_is_gone(team: Team, shared_postgres: PostgresServer) -> None:
     team.add("dora", Role.OPERATOR)
-    connection = psycopg2.connect(team.url("dora"))
+    connection = psycopg2.connect(direct_url(shared_postgres, team, "dora"))
     team.owner.accounts.delete("dora")
     with pytest.raises(psycopg2.OperationalError):
         connection.cursor().execute("SELECT 1")
