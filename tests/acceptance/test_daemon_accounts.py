@@ -147,9 +147,11 @@ def test_the_http_api_needs_no_administrator(shop: Stage) -> None:
         for role, token in tokens.items():
             answer = api("POST", socket, token, json=2)
             assert answer.status_code == (403 if role == "viewer" else 200), answer.text
-            for place in (*plurals, "logs", "processors/price", "queues/shop.price.total/messages"):
+            for place in (*plurals, "logs", "processors/price", "queues/shop.price.total"):
                 answer = api("GET", f"/v1/{place}", token)
                 assert answer.status_code == 200, answer.text
+            answer = api("GET", "/v1/queues/shop.price.total/messages", token)
+            assert answer.status_code == (403 if role == "viewer" else 200), answer.text
         result = api("POST", socket, token, json=3, headers=later).headers["location"]
         until(lambda: api("GET", result, token).status_code == 200, "the call ends")
         assert api("GET", result, token).json() == 12
@@ -158,6 +160,8 @@ def test_the_http_api_needs_no_administrator(shop: Stage) -> None:
         waiting = api("GET", "/v1/queues/shop.price.total/messages", token).json()["items"]
         assert [message["id"] for message in waiting] == [call]
         assert api("DELETE", f"/v1/calls/{call}", token).status_code == 204
+        (entry,) = shop.control.store.journal.entries(limit=1)
+        assert (entry.who, entry.action) == ("admin (token)", "cancel")
         assert api("GET", "/health").status_code == 200
     finally:
         api.stop()
