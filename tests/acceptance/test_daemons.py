@@ -13,6 +13,7 @@ import psutil
 import pytest
 
 from flowctl.model.states import CallStatus, ProcessorStatus
+from flowctl.services import schedules
 from tests.cluster import Cluster, has_ended, until
 from tests.stage import STEPS, Stage, stage
 
@@ -165,12 +166,16 @@ def test_a_pause_cancels_queued_runs_but_not_the_running_one(cluster: Cluster) -
         net.apply({"a": processor})
         until(lambda: net.executions() and net.ready("a.gated") >= 3, "runs pile up")
         net.say("schedule", "pause", "a.gated")
-        net.say("schedule", "fire", "a.gated")
+        fired = schedules.fire(net.control, f"{net.name}/a.gated")
         net.say("cancel", "0" * 32)  # returns when the workers have read all earlier changes
         net.open_gate()
-        net.settled("a.gated", 2)
-        until(lambda: len(net.calls("a.gated", CallStatus.CANCELLED)) >= 3, "the others end")
-        assert net.executions() == ["1", "1"]
+        net.ended([fired])
+        (socket,) = net.control.store.flows.sockets(net.name)
+        finished = net.calls("a.gated", CallStatus.FINISHED)
+        # A time may become due between the start of the pause and its commit.
+        assert len([call for call in finished if call.sent_at < socket.timed_at]) == 1
+        assert len(net.calls("a.gated", CallStatus.CANCELLED)) >= 3
+        assert len(net.executions()) == len(finished)
 
 
 def test_stop_start_pause_resume_restart_lose_nothing(cluster: Cluster) -> None:

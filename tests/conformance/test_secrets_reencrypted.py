@@ -51,7 +51,7 @@ def test_a_limited_account_would_leave_secrets_with_the_old_key(
         settings = load({"FLOWCTL_HOME": str(tmp_path)})
         with (
             open_control(replace(settings, state=team.url("dev")), name="test") as control,
-            pytest.raises(Denied, match="dev lacks .* it is limited to shop"),
+            pytest.raises(Denied, match=r"dev lacks .* it is limited to shop"),
         ):
             secret_values.reencrypt(control)
     finally:

@@ -9,7 +9,7 @@ import pytest
 from flowctl.client import session
 from flowctl.client.session import ClientSession
 from flowctl.errors import NotFound
-from flowctl.model.flow import Socket
+from flowctl.model.flow import Socket, Task
 from flowctl.services import sockets
 from flowctl.services.control import Control
 from flowctl.settings import load
@@ -37,8 +37,11 @@ def test_a_socket_is_looked_up_again_only_after_a_change(
     opened = ClientSession(settings)
     opened.open()
     try:
+        assert opened.socket("parse.rows").task is None
+        store.flows.save_tasks("shop", "parse", [Task(name="rows", processor="parse", module="m")])
         found = [opened.socket("parse.rows") for _ in range(3)]
-        assert looked == ["shop/parse.rows"]
+        assert found[0].task is not None
+        assert looked == ["shop/parse.rows"] * 2
         apply(store, shop(processors=(processor("store", "save"),), plugs=()))
         with pytest.raises(NotFound):
             opened.socket("parse.rows")

@@ -123,6 +123,8 @@ def test_payloads_are_checked_json() -> None:
     assert json_payload(' {"a": 1} ').body == b'{"a": 1}'
     assert text_payload('say "hi"').body == b'"say \\"hi\\""'
     with pytest.raises(InvalidInput, match="not JSON"):
+        json_payload("[")
+    with pytest.raises(InvalidInput, match="nested more than 250 levels"):
         json_payload("[" * 100_000)
 
 

@@ -41,9 +41,9 @@ def test_what_is_none_of_ours_stays_raw() -> None:
     assert "x-fc-hops" in found.reason
 
 
-def test_what_expired_says_so_unless_it_says_why_itself() -> None:
+def test_the_reason_of_the_broker_replaces_that_of_an_earlier_failure() -> None:
     death = {"x-first-death-queue": "old", "x-first-death-reason": "expired"}
     assert readable_message({"headers": death}, b"").reason == "expired"
     assert readable_message({"headers": death}, b"").origin == "old"
-    kept = readable_message({"headers": {**death, "x-fc-reason": "mine"}}, b"")
-    assert (kept.reason, kept.extra) == ("mine", {})
+    retried = readable_message({"headers": {**death, "x-fc-reason": "ValueError"}}, b"")
+    assert (retried.reason, retried.extra) == ("expired", {})
