@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, fields
 from pathlib import Path
 from typing import Any
+
+from msgspec import Struct
 
 from flowctl import toml_source
 from flowctl.errors import InvalidInput, Misconfigured
@@ -25,8 +26,7 @@ _TRUE = frozenset({"1", "true", "yes", "on"})
 _FALSE = frozenset({"", "0", "false", "no", "off"})
 
 
-@dataclass(frozen=True, slots=True)
-class Context:
+class Context(Struct, frozen=True):
     """A cluster by name."""
 
     name: str
@@ -54,7 +54,12 @@ class Context:
         return kept | (urls if self.home or self.state else {})
 
 
-_KINDS = {field.name: bool if field.type == "bool" else str for field in fields(Context)[1:]}
+_KINDS = {
+    name: type(default)
+    for name, default in zip(
+        Context.__struct_fields__[1:], Context.__struct_defaults__, strict=True
+    )
+}
 
 
 def is_true(text: str, place: str) -> bool:

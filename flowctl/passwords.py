@@ -14,9 +14,8 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import NamedTuple
 from urllib.parse import quote, unquote
-
-from msgspec import Struct
 
 from flowctl.errors import Misconfigured
 from flowctl.regex import lazy_compile
@@ -28,7 +27,7 @@ _URL = lazy_compile(
 )
 
 
-class _Entry(Struct, frozen=True):
+class _Entry(NamedTuple):
     """The passwords of one user at one server."""
 
     passwords: tuple[str, ...] = ()

@@ -231,9 +231,8 @@ class Worker:
         before, self._setup = self._setup, assignment
         if before is None or needs_new_executors(before, assignment, self._identity):
             self._reporter.executor_generation = assignment.processor.generation
-            self._reporter.blame(
-                ""
-            )  # or the error of the former code would count as that of the new
+            # Or the error of the former code would count as that of the new.
+            self._reporter.blame("")
             self._executors.pool.replace_all()
         self._executors.pool.size = assignment.deployment.cpus
         self._tick()

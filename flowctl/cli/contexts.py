@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import dataclasses
 import sys
 from typing import Annotated
 
 import typer
+from msgspec import structs
 
 from flowctl import texts
 from flowctl.cli.completion import complete_context
@@ -179,7 +179,7 @@ def import_(
     if name and len(found) > 1:
         raise InvalidInput(f"--name needs a single context, but {len(found)} were given")
     for context in found:
-        added = dataclasses.replace(context, name=name or context.name)
+        added = structs.replace(context, name=name or context.name)
         contexts.add(session.settings, added, replace=replace)
         sentence = f"context {added.name}: {contexts.place(added)}"
         show_done(session.flags, "context", added.name, sentence, {})

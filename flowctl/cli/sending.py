@@ -71,9 +71,8 @@ class Sender:
             if len(target.sockets) == 1:
                 name = target.sockets[0].name
                 self.show([{"id": call_id, "socket": name} for call_id in error.accepted])
-            error.accepted = (
-                error.accepted or self._last_ids
-            )  # for the exit code of partial success
+            # Earlier batches make it a partial success, which has its own exit code.
+            error.accepted = error.accepted or self._last_ids
             raise
         self._last_ids = tuple(call_id for call_id, _ in sent[-1:])
         self.show([{"id": call_id, "socket": socket.name} for call_id, socket in sent])

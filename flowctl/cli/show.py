@@ -27,7 +27,7 @@ from flowctl.cli.watch import watch
 from flowctl.errors import InvalidInput
 from flowctl.model.call_queries import CallFilter
 from flowctl.model.naming import nearest
-from flowctl.model.states import CallStatus
+from flowctl.model.states import ACTIVE, CallStatus
 from flowctl.presenters import kinds
 from flowctl.presenters.selection import Selection
 from flowctl.services.control import Control
@@ -224,13 +224,7 @@ def _sorted(which: Selection, sort: str) -> Selection:
 
 def _statuses(words: list[str], *, unfinished: bool) -> tuple[CallStatus, ...]:
     if unfinished:
-        return (
-            CallStatus.QUEUED,
-            CallStatus.RECEIVED,
-            CallStatus.RUNNING,
-            CallStatus.RETRYING,
-            CallStatus.WAITING,
-        )
+        return (*ACTIVE, CallStatus.WAITING)
     known = {status.value: status for status in CallStatus}
     for word in words:
         if word not in known:

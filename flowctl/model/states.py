@@ -87,6 +87,8 @@ TERMINAL = frozenset(
     {CallStatus.FINISHED, CallStatus.FAILED, CallStatus.CANCELLED, CallStatus.JOINED}
 )
 """Final states of calls; the first write wins. Failed calls may be sent again."""
+ACTIVE = (CallStatus.QUEUED, CallStatus.RECEIVED, CallStatus.RUNNING, CallStatus.RETRYING)
+"""States of calls that have a message in a queue, a timer or a worker."""
 
 SERVING = frozenset({DeploymentStatus.RUNNING, DeploymentStatus.UPDATING})
 """States in which a deployment accepts calls."""

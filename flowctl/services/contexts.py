@@ -9,9 +9,10 @@ import json
 import os
 import tempfile
 from collections.abc import Callable, Mapping
-from dataclasses import fields
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
+
+from msgspec import structs
 
 from flowctl import texts, toml_source
 from flowctl.contexts import DEFAULT, Context, check, contexts_in
@@ -55,7 +56,7 @@ def place(context: Context) -> str:
 
 def document(context: Context) -> dict[str, Any]:
     """Return the settings of a context, without passwords."""
-    said = {field.name: getattr(context, field.name) for field in fields(context)}
+    said = structs.asdict(context)
     return said | {"state": redact(context.state), "broker": redact(context.broker)}
 
 
@@ -142,7 +143,7 @@ def change_urls(config: Path, change: Callable[[str], str]) -> bool:
 
 def values(context: Context) -> dict[str, str | bool]:
     """Return the settings of a context that differ from the defaults, with passwords."""
-    said = {field.name: getattr(context, field.name) for field in fields(context)[1:]}
+    said = {key: value for key, value in structs.asdict(context).items() if key != "name"}
     return {key: value for key, value in said.items() if value}
 
 

@@ -63,7 +63,7 @@ class LazyBroker(ProcessBound):
         self._broker = None
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, repr=False, eq=False)
 class Control:
     """The four things that every service needs."""
 

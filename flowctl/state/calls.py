@@ -13,7 +13,7 @@ from flowctl.errors import InvalidInput, NotFound, StateDenied
 from flowctl.model.call_queries import SORTED_AT_ONCE, CallFilter, InputRate, RunCount
 from flowctl.model.calls import Call, Result
 from flowctl.model.inputs import Input, restore
-from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
 from flowctl.model.summaries import RunRow
 from flowctl.state.bulk_sql import chunks
 from flowctl.state.cancels import forget_cancelled
@@ -34,7 +34,6 @@ from flowctl.state.traffic_tables import (
 
 _LISTED = tuple(name for name in Call.__struct_fields__ if name != "output")
 _AT_REST = [*sorted(TERMINAL), CallStatus.WAITING]
-_AT_WORK = [CallStatus.QUEUED, CallStatus.RECEIVED, CallStatus.RUNNING, CallStatus.RETRYING]
 _NEVER = 2**62
 """Greater than every timestamp."""
 _CHUNK = 500
@@ -183,7 +182,7 @@ class Calls(Repository):
             CallRow.run_id,
             fn.COUNT(SQL("*")),
             fn.SUM(Case(None, [(CallRow.status == CallStatus.FAILED, 1)], 0)),
-            fn.SUM(Case(None, [(CallRow.status.in_(_AT_WORK), 1)], 0)),
+            fn.SUM(Case(None, [(CallRow.status.in_(ACTIVE), 1)], 0)),
             fn.MIN(fn.COALESCE(*began)),
             fn.MAX(fn.COALESCE(*last)),
         )

@@ -17,7 +17,7 @@ from flowctl.model.call_events import BY_USER
 from flowctl.model.call_queries import Cancelled
 from flowctl.model.calls import Event
 from flowctl.model.ids import CallId, RunId, alone, in_network
-from flowctl.model.states import CallStatus
+from flowctl.model.states import ACTIVE, CallStatus
 from flowctl.planning.canvas_transaction import CanvasChanges
 from flowctl.state.bulk_sql import chunks, insert_new, look_up
 from flowctl.state.canvas import close_patterns, forget_canvases, patterns_of
@@ -39,7 +39,6 @@ from flowctl.state.traffic_tables import (
 )
 
 _DROPPED = "SELECT id, at FROM dropped WHERE id = {0}"
-_UNDER_WAY = (CallStatus.QUEUED, CallStatus.RECEIVED, CallStatus.RETRYING, CallStatus.RUNNING)
 
 
 class Cancels(Repository):
@@ -58,7 +57,7 @@ class Cancels(Repository):
         may_not_return = ~(SQL(IS_UNRUN) & (CallRow.status == CallStatus.CANCELLED))
         rows = select(self.database, [CallRow.status], CallRow.id == call_id, may_not_return)
         status = next((status for (status,) in rows), CallStatus.RECEIVED)
-        if status not in _UNDER_WAY:
+        if status not in ACTIVE:
             raise Refused(
                 f"call {call_id} is {status}: there is nothing to cancel",
                 remedy=f"use `flowctl cancel --run {call_id}` to cancel its whole run with all queued calls",
@@ -122,7 +121,7 @@ class Cancels(Repository):
         self._drop([run_id], now)
         self._close([mine], now)
         forget_canvases(self.database, canvases)
-        query = CallRow.select(CallRow.id).where(mine, CallRow.status.in_(list(_UNDER_WAY)))
+        query = CallRow.select(CallRow.id).where(mine, CallRow.status.in_(list(ACTIVE)))
         event = Event(
             id=0,
             at=now,

@@ -9,7 +9,7 @@ from datetime import datetime
 from typing import NamedTuple
 
 from flowctl.model.messages import Outgoing
-from flowctl.model.states import CallStatus
+from flowctl.model.states import ACTIVE
 from flowctl.state.database import Database
 from flowctl.state.outbox import put_timers, timers_of
 from flowctl.state.rows import delete, insert, select, update
@@ -20,7 +20,6 @@ from flowctl.state.traffic_tables import LeaseRow, OutboxRow
 _REVISION = CounterRow.name == "revision"
 _LEADER = LeaseRow.name == "leader"
 _NO_DELAY = '%"delay":0.0}'
-_OPEN = (CallStatus.QUEUED, CallStatus.RECEIVED, CallStatus.RUNNING, CallStatus.RETRYING)
 
 
 class Numbers(NamedTuple):
@@ -117,6 +116,6 @@ def _delete_incomplete(database: Database) -> int:
         f"NOT EXISTS (SELECT 1 FROM {table} WHERE {key} = call.id)"
         for table, key in (("outbox", "message_id"), ("timer", "message_id"), ("claim", "call_id"))
     )
-    statuses = ", ".join(f"'{status}'" for status in _OPEN)
+    statuses = ", ".join(f"'{status}'" for status in ACTIVE)
     found = database.execute(f"DELETE FROM call WHERE status IN ({statuses}) AND {missing}")
     return int(found.rowcount)

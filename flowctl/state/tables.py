@@ -92,19 +92,15 @@ class SecretKeyRow(Table):
     created_at = TimeColumn()
 
 
-class RecordTable(Table):
-    """Columns of every recorded object."""
-
-    id = TextField()
-    name = TextField()
-    receipt = TextField()
-    created_at = TimeColumn()
-    updated_at = TimeColumn()
+def _record_columns() -> tuple[TextField, TextField, TextField, TimeColumn, TimeColumn]:
+    """Return the columns of every recorded object; peewee would copy inherited ones slowly at each start."""
+    return TextField(), TextField(), TextField(), TimeColumn(), TimeColumn()
 
 
-class NetworkRow(RecordTable):
+class NetworkRow(Table):
     """Networks."""
 
+    id, name, receipt, created_at, updated_at = _record_columns()
     revision = BigIntegerField()
     strategy = TextField()
     recipe = TextColumn()
@@ -166,9 +162,10 @@ class LibraryRow(Table):
         primary_key = CompositeKey("name", "version")
 
 
-class ProcessorRow(RecordTable):
+class ProcessorRow(Table):
     """Processors; `spec` contains no sockets, which have separate rows."""
 
+    id, name, receipt, created_at, updated_at = _record_columns()
     network = TextField()
     spec = JsonColumn(ProcessorSpec)
     generation = BigIntegerField()
@@ -196,9 +193,10 @@ class TaskRow(Table):
         primary_key = CompositeKey("network", "processor", "name")
 
 
-class SocketRow(RecordTable):
+class SocketRow(Table):
     """Sockets."""
 
+    id, name, receipt, created_at, updated_at = _record_columns()
     network = TextField()
     processor = TextField()
     task = TextField()
@@ -207,9 +205,10 @@ class SocketRow(RecordTable):
     timed_at = TimeColumn()
 
 
-class PlugRow(RecordTable):
+class PlugRow(Table):
     """Plugs."""
 
+    id, name, receipt, created_at, updated_at = _record_columns()
     network = TextField()
     source = TextField()
     target = TextField()
@@ -217,17 +216,19 @@ class PlugRow(RecordTable):
     queue = TextField()
 
 
-class NodeRow(RecordTable):
+class NodeRow(Table):
     """Hosts."""
 
+    id, name, receipt, created_at, updated_at = _record_columns()
     hostname = TextField()
     boot_id = TextField()
     resources = JsonColumn(Resources)
 
 
-class AgentRow(RecordTable):
+class AgentRow(Table):
     """Agents."""
 
+    id, name, receipt, created_at, updated_at = _record_columns()
     node = TextField()
     cpus = BigIntegerField()
     labels = JsonColumn(dict[str, str])
@@ -241,9 +242,10 @@ class AgentRow(RecordTable):
     status = EnumColumn(AgentStatus)
 
 
-class DeploymentRow(RecordTable):
+class DeploymentRow(Table):
     """Deployments."""
 
+    id, name, receipt, created_at, updated_at = _record_columns()
     network = TextField()
     processor = TextField()
     agent = TextField()
@@ -255,9 +257,10 @@ class DeploymentRow(RecordTable):
     failed_version = BigIntegerField(default=-1)
 
 
-class WorkerRow(RecordTable):
+class WorkerRow(Table):
     """Worker processes."""
 
+    id, name, receipt, created_at, updated_at = _record_columns()
     network = TextField()
     deployment = TextField()
     agent = TextField()

@@ -28,7 +28,7 @@ from flowctl.model.calls import Call, Result
 from flowctl.model.canvas import BOUND, FAILURE
 from flowctl.model.inputs import ARGUMENTS
 from flowctl.model.messages import Message
-from flowctl.model.states import CallStatus
+from flowctl.model.states import ACTIVE, CallStatus
 from flowctl.model.summaries import CallRecords, RunRow
 from flowctl.terminal_text import settled
 from flowctl.views.flow_tables import properties
@@ -186,13 +186,12 @@ def summed(values: Sequence[Call]) -> RunRow:
         socket=first.socket,
         calls=len(values),
         failed=sum(call.status is CallStatus.FAILED for call in values),
-        running=sum(call.status in _OPEN for call in values),
+        running=sum(call.status in ACTIVE for call in values),
         began_at=min(begins, default=None),
         seconds=(max(ends) - min(begins)).total_seconds() if begins and ends else None,
     )
 
 
-_OPEN = (CallStatus.QUEUED, CallStatus.RECEIVED, CallStatus.RUNNING, CallStatus.RETRYING)
 LAST = datetime.max.replace(tzinfo=UTC)
 """Sort key for calls without a recorded time."""
 
