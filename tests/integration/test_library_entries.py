@@ -45,10 +45,23 @@ def test_values_of_sqlite(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> No
     ]
     with pytest.raises(ValueError, match="expected a list or an object"):
         query("SELECT ?, ?", "ab")
-    query("CREATE TABLE item (id)")
+
+
+@pytest.mark.parametrize(
+    "start", ["", "WITH t AS (SELECT 1) ", "-- vacuum\n/* a */ WITH t AS (SELECT 1) "]
+)
+def test_a_failed_call_changes_nothing_in_sqlite(
+    start: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("SQLITE_FILE", str(tmp_path / "items.db"))
+    query = load("sqlite-query")["query"]
+    query("CREATE TABLE item (id UNIQUE)")
     with pytest.raises(sqlite3.OperationalError, match="column 'name'"):
-        query("WITH t AS (SELECT 1) INSERT INTO item VALUES (1) RETURNING CAST(x'ff' AS TEXT) name")
-    assert query("SELECT * FROM item") == [], "a call that fails changes nothing"
+        query(start + "INSERT INTO item VALUES (1) RETURNING CAST(x'ff' AS TEXT) name")
+    with pytest.raises(sqlite3.IntegrityError):
+        query(start + "INSERT OR FAIL INTO item VALUES (2), (2)")
+    assert query("/* nightly */ VACUUM") == query("SELECT * FROM item") == []
+    assert query("PRAGMA journal_mode = WAL") == [{"journal_mode": "wal"}]
 
 
 @pytest.fixture
@@ -76,7 +89,6 @@ def test_postgres_query(postgres: dict[str, Any]) -> None:
 @pytest.mark.postgres
 def test_values_of_postgres(postgres: dict[str, Any]) -> None:
     query = postgres["query"]
-    query("SET timezone = 'Europe/Berlin'")
     expected = {
         "12345678901234567890.10": "12345678901234567890.10",
         "ARRAY[1.10, NULL]": ["1.10", None],
@@ -95,9 +107,30 @@ def test_values_of_postgres(postgres: dict[str, Any]) -> None:
         "to_jsonb(ARRAY[1.50, 12345678901234567.89])": [1.5, "12345678901234567.89"],
         "NULL::date": None,
     }
-    (row,) = query("SELECT " + ", ".join(f"{sql} AS v" for sql in expected))
+    (row,) = query(
+        "SET timezone = 'Europe/Berlin'; SELECT " + ", ".join(f"{sql} AS v" for sql in expected)
+    )
     assert list(row.values()) == list(expected.values())
     assert query("SELECT %s::jsonb a, %s b", [{"k": "ü"}, [1]]) == [{"a": {"k": "ü"}, "b": [1]}]
+    with pytest.raises(ValueError, match="other percent signs as %%"):
+        query("SELECT 'tea' LIKE 't%', %s", [1])
+
+
+@pytest.mark.postgres
+def test_a_call_is_independent_of_earlier_ones(postgres: dict[str, Any]) -> None:
+    query, select = postgres["query"], "SELECT timestamp '2024-01-02 03:04' AS at FROM item"
+    query("CREATE TABLE item AS SELECT 1 AS id")
+    query(
+        "DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET datestyle = SQL', current_database()); END $$"
+    )
+    for _ in range(2):
+        assert query(f"SET datestyle = German; {select}") == [{"at": "02.01.2024 03:04:00"}]
+        query("CREATE TEMPORARY TABLE item (id int)")
+        assert query(select) == [{"at": "2024-01-02T03:04:00"}]
+        with closing(postgres["_connect"]()) as other, other.cursor() as cursor:
+            cursor.execute(
+                "SELECT pg_terminate_backend(%s, 30000)", [postgres["_connection"].info.backend_pid]
+            )
 
 
 @pytest.mark.postgres
@@ -113,6 +146,7 @@ def test_several_statements_lose_no_rows_and_are_one_transaction(postgres: dict[
     for sql, error in {
         "DELETE FROM item; commit; SELECT 1 / 0": "statement 2: remove COMMIT",
         "SELECT * FROM item; DELETE FROM item": "statement 1 returns rows",
+        "(TABLE item) UNION (TABLE item); DELETE FROM item": "statement 1 returns rows",
         "DELETE FROM item RETURNING name; SELECT 1": "statement 1 returns rows",
     }.items():
         with pytest.raises(ValueError, match=error):

@@ -32,17 +32,22 @@ processors:
 
             `sql` may be an object with `sql` and `parameters`. Write `%s` or `%(name)s` for parameters;
             lists are arrays, and objects JSON. Decimals, dates, times, intervals and ranges are returned as
-            text, bytea as Base64. The connection remains open between calls.
+            text, bytea as Base64. The connection remains open between calls, but its settings are reset.
             """
             global _connection
             if isinstance(sql, dict):
                 return query(**{"parameters": parameters, **sql})
             _check(sql)
+            if _connection is not None:
+                try:
+                    _connection.reset()  # SET and temporary tables of one call must not affect the next
+                except psycopg2.Error:
+                    _connection.close()
             if _connection is None or _connection.closed:
                 _connection = _connect()
             try:
                 with _connection.cursor() as cursor:
-                    cursor.execute(sql, sql_rows.parameters(parameters, _parameter))
+                    _execute(cursor, sql, sql_rows.parameters(parameters, _parameter))
                     rows = sql_rows.fetch(cursor)
             except BaseException:
                 with suppress(psycopg2.Error):
@@ -60,10 +65,22 @@ processors:
             return rows
 
 
+        def _execute(cursor, sql: str, values: list | dict | None) -> None:
+            try:
+                cursor.execute(sql, values)
+            except (IndexError, KeyError, TypeError) as error:
+                raise ValueError(
+                    f"the parameters do not match the statement ({error}); give one for each %s or %(name)s, "
+                    "and write other percent signs as %%"
+                ) from None
+
+
         def _statements(sql: str) -> list[list[str]]:
             """Return the words of each statement that are outside of parentheses, in upper case."""
             found, depth = [[]], 0
             for token in filter(None, (match["code"] for match in _TOKEN.finditer(sql))):
+                if token == "(" and not found[-1]:
+                    found[-1].append("SELECT")  # only a query can begin with a parenthesis
                 if token in ("(", ")"):
                     depth += 1 if token == "(" else -1
                 elif not depth and token == ";":
@@ -100,7 +117,7 @@ processors:
 
         def _timestamp(text: str) -> str:
             """Return a timestamp in ISO 8601; `infinity` and years BC remain as they are."""
-            found = re.fullmatch(r"(\S+) ([\d:]+)(\.\d+)?([-+]\d\d)?(:[\d:]+)?", text)
+            found = re.fullmatch(r"([\d-]+) ([\d:]+)(\.\d+)?([-+]\d\d)?(:[\d:]+)?", text)
             if not found:
                 return text
             day, time, fraction, hours, minutes = found.groups("")

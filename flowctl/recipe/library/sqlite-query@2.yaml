@@ -16,6 +16,11 @@ processors:
 
         from flowctl.portable import sql_rows
 
+        _WITHOUT_TRANSACTION = re.compile(
+            r"(\s|--[^\n]*\n|/\*((?!\*/).)*\*/)*(vacuum|pragma|attach|begin|commit|end|rollback)\b",
+            re.DOTALL | re.IGNORECASE,
+        )
+
 
         def query(sql: str | dict, parameters: list | dict | None = None) -> list[dict]:
             """Execute a statement in one transaction and return its rows as objects.
@@ -27,8 +32,8 @@ processors:
                 return query(**{"parameters": parameters, **sql})
             values = sql_rows.parameters(parameters, _parameter) or ()
             with closing(sqlite3.connect(os.environ["SQLITE_FILE"], timeout=30)) as connection, connection:
-                if re.match(r"\s*with\b.*\breturning\b", sql, re.I | re.S):
-                    connection.execute("BEGIN IMMEDIATE")  # sqlite3 does not see that it writes
+                if not _WITHOUT_TRANSACTION.match(sql):
+                    connection.execute("BEGIN")  # sqlite3 does not recognize every statement that writes
                 return sql_rows.fetch(connection.execute(sql, values))
 
 
