@@ -107,6 +107,8 @@ def test_a_subject_stays_the_text_that_it_is(server: MailServer, subject: str) -
         ({"cc": "Lopez, Ana <a@test>"}, "cc: invalid address"),
         ({"bcc": ["a@test", ""]}, "bcc: invalid address"),
         ({"to": "a@test\nb@test"}, "to: invalid address"),
+        ({"to": ""}, "no recipient"),
+        ({"to": None}, "no recipient"),
         ({"to": "zoë@test"}, "only addresses in ASCII"),
     ],
 )
@@ -120,6 +122,18 @@ def test_a_recipient_beside_those_of_the_message_is_not_dropped(server: MailServ
     with pytest.raises(ValueError, match="to: got both 'ana@test' and 'bo@test'"):
         load("send-email")["send"]({"to": "ana@test"}, to="bo@test", context=new_context())
     assert server.recipients == []
+
+
+def test_an_empty_recipient_is_not_replaced_by_the_default(server: MailServer) -> None:
+    with pytest.raises(ValueError, match="no recipient"):
+        load("send-email")["send"]("a", to="", context=new_context())
+    assert send({"to": [], "bcc": "bo@test"}) == server.recipients == ["bo@test"]
+
+
+def test_the_reply_of_a_server_that_closes_is_reported(server: MailServer) -> None:
+    server.replies.update({"rcpt to:<ana": "421 too many", "rcpt to:<bo": ""})
+    with pytest.raises(ConnectionError, match=r"ana@test \(421 too many\)"):
+        send({"to": ["ana@test", "bo@test"]})
 
 
 def test_addresses_beyond_ascii_need_smtputf8(server: MailServer) -> None:

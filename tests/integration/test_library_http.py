@@ -55,6 +55,7 @@ def test_the_request_is_sent_as_given() -> None:
         ({"json": 1}, 'unknown key "json"'),
         ({"timeout": "2s"}, "invalid timeout"),
         ({"headers": {"X-Key": "a\r\nb: c"}}, "the header X-Key has a line break"),
+        ({"headers": {"X-Key": None}}, "the header X-Key is null"),
         ({"body": "abc", "headers": {"Content-Length": 2}}, "does not match the body"),
     ],
 )

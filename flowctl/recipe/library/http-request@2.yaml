@@ -40,6 +40,8 @@ processors:
                 given = {"method": method, "body": body, "headers": headers, "timeout": timeout, **url}
                 return request(**given, context=context)
             method = method.upper()
+            if missing := [name for name, value in (headers or {}).items() if value is None]:
+                raise ValueError(f"the header {missing[0]} is null; give it a value, or omit it")
             sent = {name: _text(value) for name, value in (headers or {}).items()}
             has_key = "idempotency-key" in map(str.lower, sent)
             if not has_key and method not in http_client.IDEMPOTENT:

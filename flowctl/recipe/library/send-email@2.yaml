@@ -22,7 +22,9 @@ processors:
         _HARMLESS = (errors.NonASCIILocalPartDefect, errors.ObsoleteHeaderDefect)
 
 
-        def send(message: str | dict, to: str | list[str] = "", subject: str = "", *, context) -> list[str]:
+        def send(
+            message: str | dict, to: str | list[str] | None = None, subject: str = "", *, context
+        ) -> list[str]:
             """Send an e-mail and return the addresses of its recipients.
 
             `message` is the text, or an object with `text`, `html`, `subject`, `from`, `to`, `cc`, `bcc` and
@@ -34,12 +36,14 @@ processors:
             for key, argument in (("to", to), ("subject", subject)):
                 if argument and given.get(key) and given[key] != argument:
                     raise ValueError(f"{key}: got both {given[key]!r} and {argument!r}; give it once")
-            given["to"] = given.get("to") or to or os.environ.get("MAIL_TO", "")
+            if to is None and "to" not in given:  # not for an empty address: the mail is for somebody else
+                to = os.environ.get("MAIL_TO")
+            given["to"] = given.get("to") or to
             given["from"] = given.get("from") or os.environ["MAIL_FROM"]
             people = {key: _addresses(key, given.get(key)) for key in _KEYS[3:]}
             recipients = list(dict.fromkeys(a for key in ("to", "cc", "bcc") for _, a in people[key]))
             if not recipients:
-                raise ValueError("the e-mail has no recipient: give `to`, or set MAIL_TO")
+                raise ValueError("the e-mail has no recipient: fill in `to`, or omit it and set MAIL_TO")
             if len(people["from"]) != 1:
                 raise ValueError("from: expected one address")
             del people["bcc"]
@@ -143,7 +147,12 @@ processors:
                     if not (is_ascii or server.has_extn("smtputf8")):
                         raise ValueError(f"{host} accepts only addresses in ASCII: {[sender, *recipients]}")
                     _check({f"the sender {sender}": server.mail(sender, [] if is_ascii else ["SMTPUTF8"])})
-                    _check({address: server.rcpt(address) for address in recipients})
+                    replies = {}
+                    for address in recipients:
+                        replies[address] = server.rcpt(address)
+                        if replies[address][0] == 421:  # the server closes the connection
+                            break
+                    _check(replies)
                     server.sock.settimeout(600)  # RFC 5321, 4.5.3.2.6
                     is_sending = True
                     _check({f"the e-mail to {', '.join(recipients)}": server.data(content)})
