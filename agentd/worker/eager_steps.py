@@ -18,7 +18,7 @@ MAX_HELD = 1.0
 def may_follow(previous: ActiveCall, executors: ExecutorManager, now: float) -> bool:
     """Return whether calls are short, and an executor is idle for the step after `previous`."""
     is_short = executors.pace.mean < MAX_MEAN and now - previous.delivered < MAX_HELD
-    return is_short and any(not executor.calls for executor in executors.pool.serving())
+    return is_short and any(not executor.calls for executor in executors.pool.within_size())
 
 
 def pass_delivery(previous: ActiveCall, step: ActiveCall) -> None:

@@ -102,8 +102,8 @@ class ExecutorManager:
         return [executor.calls[0] for executor in self.pool.working()]
 
     def is_stuck(self) -> bool:
-        """Return whether every serving executor is in a long call."""
-        return self._are_stuck(self.pool.serving())
+        """Return whether every executor that may have calls is in a long call."""
+        return self._are_stuck(self.pool.within_size())
 
     def _are_stuck(self, serving: Sequence[Executor]) -> bool:
         late = self._clock.monotonic() - LONG
@@ -114,7 +114,7 @@ class ExecutorManager:
 
     def window(self) -> int:
         """Return how many deliveries to hold for the executors, including running calls."""
-        serving = self.pool.serving()
+        serving = self.pool.within_size()
         wanted = window(self.pace, len(serving), stuck=self._are_stuck(serving))
         are_short = wanted > 2 * len(serving)  # for longer calls, each delivery matters
         self._window = steady(self._window, wanted) if are_short else wanted

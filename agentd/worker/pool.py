@@ -56,6 +56,18 @@ class Pool:
         """Return the executors that accept calls."""
         return [e for e in self._executors.values() if e.phase is Phase.READY]
 
+    def within_size(self) -> list[Executor]:
+        """Return the executors that may have calls now.
+
+        A retiring one keeps its place until its call ends, so that the concurrency is not exceeded.
+        """
+        serving = self.serving()
+        if len(serving) == len(self._executors):
+            return serving
+        retiring = [e for e in self.working() if e.phase is Phase.RETIRING]
+        serving.sort(key=lambda e: not e.calls)
+        return retiring + serving[: max(0, self.size - len(retiring))]
+
     @property
     def is_idle(self) -> bool:
         """Whether all desired executors serve and none has a call."""
@@ -117,8 +129,8 @@ class Pool:
         unknown. Up to `packed` calls are so short that the next one goes to an executor that has
         some already: waking another process would cost more.
         """
-        best = None
-        for executor in self._executors.values():
+        best, is_crowded = None, len(self._executors) > self.size
+        for executor in self.within_size() if is_crowded else self._executors.values():
             calls = executor.calls
             if calls and (len(calls) >= ahead or now - calls[0].started >= AHEAD_SECONDS):
                 continue

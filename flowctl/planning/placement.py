@@ -76,10 +76,14 @@ class _Draft:
         self._creates: list[Create] = []
         self._target: dict[Key, int] = {}
         self._claims: dict[Key, list[Deployment]] = defaultdict(list)
+        self._ending: dict[Key, int] = defaultdict(int)
+        """The calls of each processor that its retired deployments still run."""
         for claim in sorted(fleet.deployments, key=_claim_key):
             if claim.requested_status is not Desired.REMOVED:
                 self._claims[claim.network, claim.processor].append(claim)
                 self._target[_claim_key(claim)] = claim.cpus
+            elif not is_gone(self._capacity.agents.get(claim.agent)):
+                self._ending[claim.network, claim.processor] += self._busy.get(_claim_key(claim), 0)
 
     def leave(self, processor: Processor) -> None:
         """Retire deployments that may not stay on their agent."""
@@ -127,7 +131,8 @@ class _Draft:
     def grow(self, processor: Processor) -> Unplaced | None:
         """Place missing concurrency of a processor, or record why that is impossible."""
         deployed = self._deployed(processor)
-        lack = missing = target_concurrency(processor) - deployed
+        ending = self._ending[processor.network, processor.name]
+        lack = missing = target_concurrency(processor) - deployed - ending
         added: dict[str, int] = defaultdict(int)
         while missing > 0:
             found = self._capacity.take(processor.spec, self._strategy(processor), missing)

@@ -1,6 +1,7 @@
 import pytest
 from msgspec.structs import replace
 
+from flowctl.model.states import AgentStatus, Desired
 from flowctl.planning.placement import plan
 from flowctl.planning.scale_in import shrink
 from tests.fleets import agent, deployment, fleet, processor, worker
@@ -49,3 +50,20 @@ def test_an_agent_with_fewer_slots_keeps_the_busy_deployment():
     assert [step.deployment for step in plan(present).steps] == ["new.deploy1"]
     (step,) = plan(replace(present, workers=(worker("new.deploy1", busy=1),))).steps
     assert step.deployment == "old.deploy1"
+
+
+@pytest.mark.parametrize(
+    ("busy", "status", "placed"),
+    [
+        (0, AgentStatus.RUNNING, 2),
+        (1, AgentStatus.RUNNING, 1),
+        (2, AgentStatus.RUNNING, 0),
+        (2, AgentStatus.LOST, 2),
+    ],
+)
+def test_calls_of_a_retired_deployment_count_towards_the_concurrency(busy, status, placed):
+    retired = deployment("parse.deploy1", cpus=2, requested_status=Desired.REMOVED)
+    present = fleet([processor(cpus=2)], [agent("h1", status=status), agent("h2")], [retired])
+    found = plan(replace(present, workers=(worker("parse.deploy1", busy=busy),)))
+    assert sum(step.cpus for step in found.steps) == placed
+    assert not found.unplaced

@@ -217,3 +217,22 @@ def test_outcomes_wait_longest_if_nothing_depends_on_them(stand: Stand) -> None:
     awaited = Commit(replace(call(3), message=message(reply_to="sender")), finished("c3"))
     waits = [stand.crew.linger(ended, []) for ended in ([last], [last, sending], [last, awaited])]
     assert waits == [pytest.approx(0.1225), MAX_LINGER, 0.0]
+
+
+def test_new_executors_leave_a_place_for_the_call_of_an_old_one(tmp_path: Path) -> None:
+    stand = Stand(tmp_path, executors=2)
+    crew = stand.crew
+    stand.give([call(0)])
+    crew.pool.replace_all()
+    crew.pool.adjust(0.0)
+    stand.turn_until(lambda: len(crew.pool.serving()) == 2)
+    crew.set_pace(MeanDuration(mean=2.0, seen=50))
+    crew.pool.flush(crew.take(call(1)))
+    stand.clock.seconds += 60
+    assert crew.take(call(2)) is None
+    assert crew.is_stuck(), "waiting messages are left to other workers"
+    (stand.folder / "gate").touch()
+    stand.turn_until(lambda: len(stand.ended) == 2)
+    assert crew.take(call(2)) is not crew.take(call(3))
+    assert len(crew.running()) == 2
+    crew.close()
