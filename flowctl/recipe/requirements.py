@@ -14,6 +14,7 @@ ARCHIVES = (".whl", ".zip", ".tar", ".tgz", ".gz", ".bz2", ".xz", ".tbz", ".txz"
 """Endings by which pip recognises the file of a package."""
 _COMMENT = re.compile(r"(?:^|\s)#.*")
 _HASH = re.compile(r"\s--hash=\S+")
+_STRONG_HASH = re.compile(r"\s--hash=sha(?:256|384|512):")
 _NAME = r"[A-Za-z0-9](?:[\w.-]*[A-Za-z0-9])?\s*(?:\[[\w\s,.-]*\]\s*)?"
 _CLAUSE = r"(?:===\s*[^\s,]+|(?:[<>=!~]=|[<>])\s*v?\d[\w.*+!-]*)\s*"
 _CLAUSES = rf"{_CLAUSE}(?:,\s*{_CLAUSE})*(?:,\s*)?"
@@ -58,6 +59,8 @@ def line_problem(line: str) -> str:
         return "a requirement is one line that names a package"
     for text in packages([line]):
         bare = _HASH.sub("", text)
+        if not all(map(_STRONG_HASH.match, _HASH.findall(text))):
+            return "a hash is written --hash=sha256:DIGEST, or with sha384 or sha512"
         if any(word.startswith("-") for word in bare.split()):
             return "a requirement names a package; of the options of pip only --hash= is allowed"
         if not text.isprintable() or not _is_package(bare):

@@ -134,6 +134,10 @@ class Repository:
         is_unknown = any(self._modes.get(str(above)) in _ELSEWHERE for above in place.parents)
         return is_unknown or str(place) in self._modes or not place.parts
 
+    def is_file(self, path: str) -> bool:
+        """Return whether a path is a regular file."""
+        return self._modes.get(posixpath.normpath(path), "").startswith("100")
+
     def provides(self, name: str) -> bool:
         """Return whether the code may have a module or package of this top-level name."""
         base = posixpath.join(self._source.path, name)

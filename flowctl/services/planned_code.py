@@ -144,6 +144,11 @@ class PlannedCode:
                     f'processor {spec.name}: the repository has no "{path}"',
                     remedy="commit and push it, or correct the path",
                 )
+        if repository.is_file(source.path):
+            raise Refused(
+                f'processor {spec.name}: "{source.path}" is a file, not a folder',
+                remedy="set `path` to the folder that contains the module",
+            )
         self._check_imports(spec, repository.text, repository.provides)
 
     def _check_files(self, spec: ProcessorSpec, *, is_new: bool) -> None:
@@ -165,7 +170,7 @@ class PlannedCode:
     def _refuse_missing(self, spec: ProcessorSpec, *folders: str) -> None:
         """Refuse a recipe whose code is in none of these folders, if agents have no others."""
         is_checked = self._is_only_host and self._origin is Origin.RECIPE
-        if is_checked and all(map(_is_missing, folders)):
+        if is_checked and all(_is_missing(path) or os.path.isfile(path) for path in folders):  # noqa: PTH113
             raise Refused(
                 f'processor {spec.name}: this host has no folder "{folders[0]}"',
                 remedy="create it, or correct `source`",

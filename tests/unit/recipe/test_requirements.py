@@ -51,6 +51,7 @@ def test_what_pip_reads_is_accepted(line: str) -> None:
         (["six; python_version < 3"], "is not a package"),
         (["~/libs/common"], "is not a package"),
         (["a==1 --hash=sha256:00", "b==1"], '"b==1" has no --hash='),
+        (["a==1 --hash=md5:00"], "--hash=sha256:DIGEST"),
         (["libs/../../other"], "outside of the repository"),
     ],
 )

@@ -156,12 +156,15 @@ def test_without_a_commit_new_workers_follow_those_that_run(me: Control, tmp_pat
 
 
 def test_code_that_does_not_exist_is_refused(me: Control, repository: Repository) -> None:
+    repository.commit(app="")
     gone = repository.folder / "gone"
     for values, reason in (
         (git(repository, ref="mian"), 'no branch, tag or commit "mian"'),
         (git(repository, ref="0123abc"), 'no branch, tag or commit "0123abc"'),
         (git(repository, commit="a" * 40), "no branch, tag or commit"),
         (git(repository, path="src"), 'the repository has no "src"'),
+        (git(repository, path="app.py"), '"app.py" is a file'),
+        ({"source": {"path": __file__, "module": "app"}}, "this host has no folder"),
         (git(repository) | {"requirements": ["./lib"]}, 'the repository has no "./lib"'),
         (git(repository, git=f"file://{gone}"), "this host has no folder"),
         ({"source": {"path": str(gone), "module": "app"}}, "this host has no folder"),
@@ -169,7 +172,7 @@ def test_code_that_does_not_exist_is_refused(me: Control, repository: Repository
     ):
         with pytest.raises(Refused, match=f"processor p: .*{reason}"):
             plan(me, values)
-    assert not plan(me, git(repository, ref=repository.commit(app="")[:8], path=".")).warnings
+    assert not plan(me, git(repository, ref=repository.commit(app="x = 1")[:8], path=".")).warnings
 
 
 def test_packages_of_the_host_are_a_warning(me: Control, repository: Repository) -> None:
