@@ -106,10 +106,14 @@ def await_processors(
 
     Raises:
         TimedOut: the time is up; the message tells what is missing.
-        Refused: one is in error, or lacks a place, an agent or a scheduler.
+        Refused: one is in error, or lacks a place, an agent or a scheduler; or another
+            command changed its desired state.
     """
 
-    look = partial(check_processors, control, names, since)
+    def read() -> list[Processor]:
+        return [control.store.flows.processor(name, network) for network, name in names]
+
+    look = _with_fixed_goals(read, partial(check_processors, control, names, since))
     return waiting.until(look, control.clock, timeout=timeout, on_change=on_change)
 
 
@@ -125,11 +129,42 @@ def await_network(
 
     Raises:
         TimedOut: the time is up; the message tells what is missing.
-        Refused: one is in error, or lacks a place, an agent or a scheduler.
+        Refused: one is in error, or lacks a place, an agent or a scheduler; or another
+            command changed its desired state.
     """
-
-    look = partial(check_network, control, network, since)
+    read = partial(control.store.flows.processors, network)
+    look = _with_fixed_goals(read, partial(check_network, control, network, since))
     return waiting.until(look, control.clock, timeout=timeout, on_change=on_change)
+
+
+def _with_fixed_goals(
+    read: Callable[[], Sequence[Processor]], check: Callable[[], waiting.ConditionState]
+) -> Callable[[], waiting.ConditionState]:
+    """Return `check`, which then raises `Refused` if these processors get other desired states."""
+    goals = {(item.network, item.name): _goal(item) for item in read()}
+
+    def look() -> waiting.ConditionState:
+        state = check()  # first, so that it cannot succeed by a change that is not compared
+        present = {(item.network, item.name): _goal(item) for item in read()}
+        for (network, name), goal in goals.items():
+            if (now := present.get((network, name), "deleted or renamed")) != goal:
+                raise Refused(
+                    f"another command changed processor {name}: it is to be {now}, not {goal}",
+                    remedy=f"flowctl history -n {network}",
+                )
+        return state
+
+    return look
+
+
+def _goal(processor: Processor) -> str:
+    """Return the desired state of a processor, as text."""
+    spec = processor.spec
+    if not spec.enabled or processor.requested_status in HALTED:
+        return "stopped"
+    if processor.requested_status is Desired.PAUSED:
+        return "paused"
+    return "running" if spec.scale else f"running with concurrency {spec.cpus}"
 
 
 def check_processors(
@@ -171,6 +206,10 @@ def _standing(
         ]
         return _with_calls(control, seen, _blocked(control, missing) or missing[0][1])
     working = [item for item in seen if not item.spec.network]
+    for item in working:
+        if not item.spec.scale and (calls := running_calls.beyond_concurrency(control, item)):
+            state = waiting.ConditionState(False, calls)
+            return _blocked(control, [(item, state)]) or state
     return waiting.ConditionState(True, _reached(working) or "the network has no processors")
 
 

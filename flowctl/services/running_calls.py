@@ -29,6 +29,11 @@ def workers_of(control: Control, kind: str, name: str) -> list[Worker]:
         found = [worker for item in members for worker in store.workers(item.network, item.name)]
     else:
         found = store.workers(network=name) if kind == "network" else store.workers(agent=name)
+    return _alive(control, found)
+
+
+def _alive(control: Control, found: Sequence[Worker]) -> list[Worker]:
+    store = control.store.fleet
     alive = {agent.name for agent in store.agents() if agent.status in ALIVE} if found else ()
     return [worker for worker in found if worker.pid and worker.agent in alive]
 
@@ -97,6 +102,17 @@ def of_ending_workers(control: Control, found: Sequence[Processor]) -> str:
         return ""
     remedy = f"flowctl kill {workers[0].name}"
     return f"waits for {_of_workers(control, workers)}; to interrupt: {remedy}"
+
+
+def beyond_concurrency(control: Control, processor: Processor) -> str:
+    """Return a sentence about the calls of a processor if they exceed its concurrency."""
+    workers = _alive(control, control.store.fleet.workers(processor.network, processor.name))
+    if sum(worker.busy for worker in workers) <= processor.spec.cpus:
+        return ""
+    return (
+        f"{processor.name} has {_of_workers(control, workers)}, more than its concurrency of "
+        f"{processor.spec.cpus}; to end one: flowctl cancel CALL"
+    )
 
 
 def interrupting(control: Control, kind: str, name: str, end: Callable[[], T]) -> T:

@@ -23,7 +23,9 @@ PLUG = "shop.parse.rows-store.save"
 DEAD = "shop.store.save.dead"
 
 
-def serve(control: Control, name: str, status: DeploymentStatus, reason: str = "") -> None:
+def serve(
+    control: Control, name: str, status: DeploymentStatus, reason: str = "", busy: int = 0
+) -> None:
     """Have an agent report a deployment of a processor, with its worker."""
     cpus = control.store.flows.processor(name, "shop").spec.cpus
     deployment = f"{name}.deploy1"
@@ -35,7 +37,7 @@ def serve(control: Control, name: str, status: DeploymentStatus, reason: str = "
     control.store.fleet.beat_worker(
         WorkerBeat(
             name=f"h1.shop.{deployment}.worker.1", network="shop", processor=name,
-            deployment=deployment, agent="h1", pid=1, executors=cpus, status=state, busy=0,
+            deployment=deployment, agent="h1", pid=1, executors=cpus, status=state, busy=busy,
             restarts=0, cpu_percent=0.0, memory=0, commit="", reason="",
         )
     )  # fmt: skip
@@ -195,3 +197,30 @@ def test_a_file_that_changed_stops_no_other_edit(control: Control, code: Path) -
     )
     again = PlugSpec(source="parse.rows", target="store.save", argument="rate")
     assert refused(control, network_edits.with_plug(again)) == 'save has no argument "rate"'
+
+
+@pytest.mark.parametrize("is_network", [False, True])
+def test_a_wait_fails_when_another_command_reverses_its_change(
+    control: Control, is_network: bool
+) -> None:
+    serve(control, "parse", DeploymentStatus.RUNNING)
+    serve(control, "store", DeploymentStatus.RUNNING)
+    processors.request(control, "parse", Desired.STOPPED)
+    wait = health.await_network if is_network else health.await_processors
+    with pytest.raises(
+        Refused, match=r"another command .* parse: it is to be running.*not stopped"
+    ):
+        wait(
+            control,
+            "shop" if is_network else [("shop", "parse")],
+            timeout=9,
+            on_change=lambda _: processors.request(control, "parse", Desired.RUNNING),
+        )
+
+
+def test_a_wait_lasts_while_more_calls_run_than_the_concurrency_allows(control: Control) -> None:
+    serve(control, "store", DeploymentStatus.RUNNING, busy=3)
+    with pytest.raises(TimedOut, match="3 running calls, more than its concurrency of 2"):
+        health.await_processors(control, [("shop", "store")], timeout=0.01)
+    serve(control, "store", DeploymentStatus.RUNNING, busy=2)
+    assert health.await_processors(control, [("shop", "store")], timeout=9) == "store: running"
