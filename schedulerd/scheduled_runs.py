@@ -21,7 +21,7 @@ class ScheduledRun:
     def __init__(self, control: Control, fire: Fire) -> None:
         self._control = control
         self.fire = fire
-        self._progress = RunProgress(control, fire.call_id, waits_for_joins=False)
+        self._progress = RunProgress(control, fire.call_id, is_awaited=False)
         self._queued_at = fire.sent_at or fire.due_at
         """When the first call was last known to be queued."""
         self.has_ended = False

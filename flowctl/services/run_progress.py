@@ -29,11 +29,12 @@ from flowctl.services.waiting import ConditionState
 class RunProgress:
     """Follows one run, given as for `calls.run`.
 
-    Without `waits_for_joins`, a value that waits in a join counts as ended.
+    Without `is_awaited`, as for the overlap of schedules, obstacles are no errors, and a value that waits in a
+    join counts as ended.
     """
 
-    def __init__(self, control: Control, name: str, *, waits_for_joins: bool = True) -> None:
-        self._waits_for_joins = waits_for_joins
+    def __init__(self, control: Control, name: str, *, is_awaited: bool = True) -> None:
+        self._is_awaited = is_awaited
         self._control, self._name = control, name
         self._missing = MissingCall([CallId(name)])
         self._stall = StallWatch(control)
@@ -46,12 +47,14 @@ class RunProgress:
 
         Raises:
             NotFound: no call of the run is recorded yet.
-            Refused: none is queued either, or one waits for a processor that cannot run.
+            Refused: the run is awaited, and no call is queued either, or one waits for a processor that cannot run.
         """
         control, now = self._control, self._control.clock.monotonic()
         try:
             found = calls.run(control, self._name)
         except NotFound as unrecorded:
+            if not self._is_awaited:
+                raise
             return self._without_record(unrecorded)
         if unfinished := sum(map(self._is_unfinished, found)):
             self._active_at = now
@@ -62,10 +65,14 @@ class RunProgress:
             if len(found) != self._recorded or _may_be_queued(control, found, names):
                 self._recorded, self._active_at = len(found), control.clock.monotonic()
             if now - self._active_at < queued.RECORDED_WITHIN:
-                self._stall.check(lambda: _consumers(control, names))
+                self._check_consumers(names)
                 return ConditionState(False, f"{plural(missing, 'call')} not started")
         unrun = (call.failure for call in found if call.is_unrun)
         return self._done(next((why for why in unrun if why and why.type != SKIPPED.type), None))
+
+    def _check_consumers(self, names: set[str]) -> None:
+        if self._is_awaited:
+            self._stall.check(lambda: _consumers(self._control, names))
 
     def _without_record(self, unrecorded: NotFound) -> ConditionState:
         """Return the end of a run whose first call will never be recorded; raise while it may be."""
@@ -84,7 +91,7 @@ class RunProgress:
 
     def _is_unfinished(self, call: Call) -> bool:
         if call.status is CallStatus.WAITING and call.started_at is None:
-            return self._waits_for_joins
+            return self._is_awaited
         return call.status not in TERMINAL
 
 

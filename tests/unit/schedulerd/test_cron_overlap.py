@@ -12,8 +12,10 @@ from flowctl.model.flow import SocketSpec
 from flowctl.model.locks import Lock
 from flowctl.model.schedule import Catchup, Overlap, Schedule
 from flowctl.model.states import CallStatus
+from flowctl.planning.placement import plan
 from flowctl.services import backfills, change_log, schedules
 from schedulerd.cron import LONGEST, Cron
+from schedulerd.fleet_health import write_health
 from schedulerd.flow_cache import FlowCache
 from tests import stores
 
@@ -128,6 +130,14 @@ def test_a_purged_run_does_not_block_the_schedule(floor):
     assert [floor.after(10), floor.after(10)] == [1, 0]
     floor.control.broker.purge(QUEUE)
     assert floor.after(10) == 1
+
+
+@pytest.mark.parametrize("overlap", EXCLUSIVE)
+def test_a_run_whose_processor_has_no_agent_stays_open(plain, overlap):
+    plain.schedule(every=10, overlap=overlap)
+    fleet = plain.control.store.fleet.snapshot()
+    write_health(plain.control, fleet, plan(fleet).unplaced)
+    assert [plain.after(10) for _ in range(5)] == [1, 0, 0, 0, 0]
 
 
 def test_a_pause_drops_the_waiting_run(floor):
