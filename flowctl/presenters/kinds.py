@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from importlib import import_module
 
-from flowctl.errors import Denied, InvalidInput
-from flowctl.formatting import with_article
+from flowctl.errors import InvalidInput
 from flowctl.presenters.selection import Page, Selection
 from flowctl.services.control import Control
 from flowctl.views.table import Sheet, Table
@@ -20,8 +19,6 @@ _MODULES = {
 }
 """Each module has the `PAGES` of its kinds, and is loaded for the first of them."""
 _MODULE = {kind: module for module, kinds in _MODULES.items() for kind in kinds}
-_SHARED = frozenset({"node", "agent", "scheduler"})
-"""Kinds that belong to no network."""
 
 
 def page(control: Control, kind: str, which: Selection | None = None) -> Table:
@@ -30,7 +27,7 @@ def page(control: Control, kind: str, which: Selection | None = None) -> Table:
     Raises:
         InvalidInput: a kind of this name cannot be listed.
     """
-    return _of(control, kind).table(control, which or Selection())
+    return _of(kind).table(control, which or Selection())
 
 
 def whole(control: Control, kind: str, which: Selection) -> Iterator[Table]:
@@ -41,7 +38,7 @@ def whole(control: Control, kind: str, which: Selection) -> Iterator[Table]:
     Raises:
         InvalidInput: a kind of this name cannot be listed, or calls cannot be sorted like this.
     """
-    of_kind = _of(control, kind)
+    of_kind = _of(kind)
     everything = of_kind.everything
     return everything(control, which) if everything else iter([of_kind.table(control, which)])
 
@@ -52,7 +49,7 @@ def sheet(control: Control, kind: str, name: str) -> Sheet:
     Raises:
         NotFound: there is none of this name.
     """
-    return _of(control, kind).sheet(control, name)
+    return _of(kind).sheet(control, name)
 
 
 def names(control: Control, kind: str) -> list[str]:
@@ -60,13 +57,8 @@ def names(control: Control, kind: str) -> list[str]:
     return list(page(control, kind, Selection(rows=200)).names)
 
 
-def _of(control: Control, kind: str) -> Page:
+def _of(kind: str) -> Page:
     if kind not in _MODULE:
         raise InvalidInput(f'"{kind}" cannot be listed')
-    if control.networks and kind in _SHARED:
-        raise Denied(
-            f"{with_article(kind)} belongs to no network, and your token is limited to networks",
-            remedy="use a token without --network",
-        )
     found: Page = import_module(f"flowctl.presenters.{_MODULE[kind]}").PAGES[kind]
     return found

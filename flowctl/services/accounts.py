@@ -125,7 +125,7 @@ def renew_password(control: Control, name: str, management: str = "") -> Context
 def delete(control: Control, name: str, management: str = "") -> str:
     """Delete an account; its connections are closed at once.
 
-    Returns a sentence about what is kept because another installation uses it; empty if nothing is.
+    Returns a sentence about what is kept because others use it; empty if nothing is.
 
     Raises:
         NotFound: the account does not exist.
@@ -141,8 +141,15 @@ def delete(control: Control, name: str, management: str = "") -> str:
         _note(control, "delete", name, f"account {name} deleted")
         if manager:
             return f"its role and its RabbitMQ user are kept for the installation in {manager}"
-        other = users.remove(name)
-        return other and f"its RabbitMQ user is kept for the installation in virtual host {other}"
+        kept = []
+        if control.store.accounts.has_role(name):
+            kept.append(
+                "its role is kept without a login: it has objects or privileges outside this "
+                "installation, which a new account of this name would get"
+            )
+        if other := users.remove(name):
+            kept.append(f"its RabbitMQ user is kept for the installation in virtual host {other}")
+        return "; ".join(kept)
 
     return control.store.accounts.locked(work)
 

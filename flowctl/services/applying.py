@@ -11,7 +11,6 @@ from msgspec.structs import replace
 
 from flowctl.errors import Denied
 from flowctl.formatting import first_of, plural
-from flowctl.model.access import Right
 from flowctl.model.flow import NetworkSpec, PlugSpec, ProcessorSpec
 from flowctl.recipe.change_text import summary
 from flowctl.recipe.diff import with_edited
@@ -101,12 +100,12 @@ def carry_out(
 def _apply(control: Control, planned: Plan, action: str) -> Applied:
     name = planned.changes.network
     if planned.changes.is_empty and not planned.changes.new:
+        done = "nothing to change"
         with suppress(Denied):
-            control.may_write(Right.DEVELOP, name)
-            control.store.flows.comment(name, planned.recipe.spec.comments)
+            if recipes.apply_comments(control, planned, action):
+                done = "comments changed"
         is_changed = outdated_copies.renew(control, name)
-        done = "copies of other networks updated" if is_changed else "nothing to change"
-        sentence = f"network {name}: {done}"
+        sentence = f"network {name}: {'copies of other networks updated' if is_changed else done}"
     else:
         recipes.apply(control, planned, action)
         is_changed = True

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from msgspec.structs import replace
-
 from flowctl.formatting import plural
 from flowctl.model.access import Right
 from flowctl.model.call_queries import CallFilter
@@ -35,9 +33,8 @@ def delete(control: Control, wanted: CallFilter) -> int:
 
 def check_locks_of(control: Control, wanted: CallFilter) -> None:
     """Refuse a change of the calls that match a filter if another person locked the processor of one."""
-    for lock in control.store.journal.locks(wanted.network):
-        locked = replace(wanted, network=lock.network, processor=wanted.processor or lock.name)
-        check_locks(control, control.store.traffic.calls(replace(locked, limit=1, most=0))[0])
+    if control.store.journal.locks():  # of all networks: records keep former names
+        check_locks(control, control.store.traffic.representatives(wanted, renames.times(control)))
 
 
 def check_locks(control: Control, calls: Sequence[Call]) -> None:

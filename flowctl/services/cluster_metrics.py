@@ -71,8 +71,7 @@ class ClusterMetrics(Collector):
             ("scheduler",),
             (((name,), 1) for name in names),
         )
-        if not control.networks:
-            yield from _agents(control.store.fleet.agents())
+        yield from _agents(control.store.fleet.agents())
 
 
 def _gauge(name: str, text: str, labels: Sequence[str], rows: _Rows) -> Metric:

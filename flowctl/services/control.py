@@ -97,7 +97,7 @@ class Control:
 
     @property
     def networks(self) -> tuple[str, ...]:
-        """The networks that the user is limited to, who then sees no hosts; empty means all."""
+        """The networks that the token is limited to; empty means all."""
         return self.token.networks if self.token else ()
 
     def limited(self, token: Token) -> Control:

@@ -16,7 +16,7 @@ from flowctl.recipe.diff import Changes, diff, differences
 from flowctl.recipe.draft import Draft
 from flowctl.recipe.scalars import is_identifier
 from flowctl.recipe.tasks import text_of
-from flowctl.services import change_log, network_edits, recipes, renames, renaming
+from flowctl.services import change_log, comments, network_edits, recipes, renames, renaming
 from flowctl.services.control import Control
 from flowctl.services.draft_store import DraftStore
 from flowctl.services.network_edits import Edit
@@ -110,7 +110,7 @@ def _apply_with_new_names(control: Control, planned: Plan) -> None:
         # First, since new names change the revision.
         control.store.flows.apply(Changes(network=spec.name, new=False), expect=planned.revision)
         renaming.change_renamed(control, changes.names, spec)
-        control.store.flows.comment(spec.name, spec.comments)
+        comments.write(control, spec)
 
     change_log.on_renamed(control, "flowctl apply -", act, changes)
     renames.follow_soon(control)

@@ -52,7 +52,6 @@ def take(control: Control, network: str = "") -> Pulse:
         *(Finding(held.what, view="events", bad=False) for held in obstacles.held_events(control)),
     )
     findings = (*_alerts(control, network, findings), *findings)
-    agents = () if control.networks else agents
     held = [queue for queue in queues if queue.held]
     return Pulse(
         at=control.clock.now(),
@@ -92,7 +91,7 @@ def _daemons(
         yield Finding(obstacles.NO_SCHEDULER.what, view="schedulers")
     if absent := obstacles.without_agent(agents):
         yield Finding(absent.what, view="hosts")
-    for agent in () if control.networks else agents:
+    for agent in agents:
         if agent.status in _GONE:
             silent = age(agent.heartbeat_at, control.clock.now())
             moved = (
@@ -106,8 +105,6 @@ def _daemons(
 
 
 def _hosts(control: Control, agents: Sequence[Agent], network: str) -> Iterator[Finding]:
-    if control.networks:
-        return
     wanted = {agent.name: {"requested_status": str(agent.requested_status)} for agent in agents}
     for name, what in obstacles.on_hosts(agents, control.store.fleet.workers(network=network)):
         yield Finding(what, "agent", name, document=wanted[name])

@@ -26,7 +26,14 @@ from flowctl.model.flow import Network, NetworkSpec, PlugSpec
 from flowctl.model.summaries import AffectedWork
 from flowctl.recipe.diff import Changes, diff
 from flowctl.recipe.renames import renames as renames_in
-from flowctl.services import affected, change_log, foreign_queues, operating_state, renames
+from flowctl.services import (
+    affected,
+    change_log,
+    comments,
+    foreign_queues,
+    operating_state,
+    renames,
+)
 from flowctl.services.control import Control
 from flowctl.services.host_limits import usable_cpus
 from flowctl.services.pinned_containers import check_engines
@@ -278,21 +285,39 @@ def apply(control: Control, planned: Plan, action: str = "apply") -> Network:
     check(control, planned)
     names = renames_in(planned.changes, planned.recipe.spec)
     renames.announce(control, planned.changes.network, names)
+
+    def act() -> Network:
+        network = control.store.flows.apply(
+            planned.changes, expect=planned.revision, recipe=planned.recipe.source
+        )
+        if planned.changes.is_empty and not planned.changes.new:
+            apply_comments(control, planned, action)
+        else:
+            comments.write(control, planned.recipe.spec)
+        return network
+
     applied = change_log.on_network(
         control,
         planned.changes.network,
         action,
-        f"flowctl apply {planned.recipe.source or '-'}",
-        lambda: control.store.flows.apply(
-            planned.changes, expect=planned.revision, recipe=planned.recipe.source
-        ),
+        _command(planned),
+        act,
         changes=planned.changes,
         restarted=next((change.name for change in planned.changes.changes if change.edited), ""),
     )
-    control.store.flows.comment(applied.name, planned.recipe.spec.comments)
     if names:
         renames.follow_soon(control)
     return applied
+
+
+def apply_comments(control: Control, planned: Plan, action: str) -> bool:
+    """Carry out a plan that has no changes, and return whether it replaced comments."""
+    control.may_write(Right.DEVELOP, planned.changes.network)
+    return comments.update(control, planned.recipe.spec, action, _command(planned))
+
+
+def _command(planned: Plan) -> str:
+    return f"flowctl apply {planned.recipe.source or '-'}"
 
 
 def check(control: Control, planned: Plan) -> None:

@@ -132,6 +132,11 @@ def present_sockets(control: Control, calls: Sequence[Call]) -> dict[CallId, tup
     return found
 
 
+def times(control: Control) -> list[datetime]:
+    """Return when networks or processors were renamed; between these, a name in records has one meaning."""
+    return [event.at for event in _renamings(control) if event.kind == "queue"]
+
+
 def _renamings(control: Control) -> list[Event]:
     """Return the latest renamings of plugs, and of all queues of an object, in order."""
     found = [

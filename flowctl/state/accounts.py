@@ -84,6 +84,12 @@ class Accounts(Repository):
         return self.database.execute("SELECT flowctl_role_manager(%s)", (name,)).fetchone()[0] or ""
 
     @reading
+    def has_role(self, name: str) -> bool:
+        """Return whether the server has a role that was created for an account of this name."""
+        query = "SELECT flowctl_is_account_role(%s)"
+        return bool(self.database.execute(query, (name,)).fetchone()[0])
+
+    @reading
     def missing_grant(self) -> str:
         """Return the statement without which the owner cannot change all roles of accounts; else empty."""
         return self.database.execute("SELECT flowctl_missing_grant()").fetchone()[0] or ""

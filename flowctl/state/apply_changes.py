@@ -23,7 +23,6 @@ from flowctl.model.synonyms import current_of
 from flowctl.recipe.diff import Change
 from flowctl.state import agent_requests
 from flowctl.state.database import Database
-from flowctl.state.fields import encode
 from flowctl.state.locks import remove_lock
 from flowctl.state.removal import forget_sockets, retire
 from flowctl.state.rows import (
@@ -73,10 +72,22 @@ def _network(database: Database, network: str, change: Change) -> None:
         update(database, NetworkRow, [NetworkRow.name == network], **values)
 
 
-def write_comments(database: Database, network: str, comments: Sequence[Comment]) -> None:
-    """Replace the comments of a recipe if they differ."""
-    where = [NetworkRow.name == network, NetworkRow.comments != encode(comments)]
-    update(database, NetworkRow, where, comments=comments)
+def write_comments(database: Database, network: str, comments: Sequence[Comment]) -> set[str]:
+    """Replace the comments of a recipe, and return the paths of those that differ."""
+    where = NetworkRow.name == network
+    rows = select(database, [NetworkRow.comments], where)
+    old, new = _by_path(rows[0][0] if rows else ()), _by_path(comments)
+    paths = {path for path in old.keys() | new.keys() if old.get(path) != new.get(path)}
+    if paths:
+        update(database, NetworkRow, [where], comments=comments)
+    return paths
+
+
+def _by_path(comments: Sequence[Comment]) -> dict[str, list[Comment]]:
+    found: dict[str, list[Comment]] = {}
+    for comment in comments:
+        found.setdefault(comment.path, []).append(comment)
+    return found
 
 
 def _processor(database: Database, network: str, change: Change) -> None:

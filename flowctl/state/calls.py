@@ -158,6 +158,16 @@ class Calls(Repository):
         return found
 
     @reading
+    def representatives(self, wanted: CallFilter, times: Sequence[datetime]) -> list[Call]:
+        """Return one matching call for each socket and each period between `times` in which calls ended."""
+        ends = [(CallRow.finished_at <= time, number) for number, time in enumerate(sorted(times))]
+        period = [Case(None, ends, len(ends))] if ends else []
+        first = CallRow.select(fn.MIN(CallRow.seq)).where(*_conditions(wanted))
+        return self._listed(
+            CallRow.seq.in_(first.group_by(CallRow.network, CallRow.socket, *period))
+        )
+
+    @reading
     def run(self, run_id: str) -> list[Call]:
         """Return the calls of a run, oldest first."""
         return self._listed(CallRow.run_id == run_id)

@@ -176,9 +176,9 @@ class Flows(Repository):
         embedded_networks.renew_copies(self.database, network)
 
     @writing
-    def comment(self, network: str, comments: Sequence[Comment]) -> None:
-        """Replace the comments of a recipe, which is no change of the network."""
-        write_comments(self.database, network, comments)
+    def comment(self, network: str, comments: Sequence[Comment]) -> set[str]:
+        """Replace the comments of a recipe, and return the paths of those that differ; the revision stays."""
+        return write_comments(self.database, network, comments)
 
     @snapshot
     def refuse_needed(self, network: str) -> None:

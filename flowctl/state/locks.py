@@ -114,7 +114,7 @@ def _concerned(
         found.setdefault(queue.partition(".")[0], set()).update(_consumers(database, queue))
     # New workers for the same recipe are no difference, nor are changes of calls.
     others = {name for kind, name in named if kind == "processor" and not entry.undoes}
-    if changed or others or any(kind == "secret" for kind, _ in named):
+    if changed or others or any(kind in {"secret", "network"} for kind, _ in named):
         found.setdefault(entry.network, set()).update(others, *map(_processors, changed))
     return found
 

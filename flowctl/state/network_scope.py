@@ -45,8 +45,13 @@ def _sample(networks: str, schema: str) -> str:
     workers = f'SELECT name FROM {schema}"worker" WHERE network IN ({networks})'
     return (
         f"(kind = 'processor' AND {processor} OR kind = 'queue' AND {queue}"
-        f" OR kind = 'worker' AND object IN ({workers}))"
+        f" OR kind = 'worker' AND object IN ({workers}) OR kind = 'agent')"
     )
+
+
+def _with_hosts(networks: str, _schema: str) -> str:
+    """Select the rows of the networks, and those about hosts and schedulers, which serve all of them."""
+    return f"(network IN ({networks}) OR network = '' AND kind IN ('agent', 'node', 'scheduler'))"
 
 
 def _nothing(_networks: str, _schema: str) -> str:
@@ -57,13 +62,14 @@ CONDITIONS: Mapping[str, Condition] = {
     "network": _equals("name"),
     **dict.fromkeys(
         (
-            "agent_spec", "alert", "call", "deployment", "event", "journal", "object_lock", "plug",
+            "agent_spec", "call", "deployment", "journal", "object_lock", "plug",
             "processor", "secret", "socket", "task", "worker",
         ),
         _equals("network"),
     ),
     **dict.fromkeys(("slot", "gathering", "firing", "fire"), _begins("socket", ".")),
     **dict.fromkeys(("outbox", "claim", "timer"), _begins("queue", ".")),
+    **dict.fromkeys(("alert", "event"), _with_hosts),
     "trash": _begins("origin", "."),
     "result": _of_call("call_id"),
     "sample": _sample,

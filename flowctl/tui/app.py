@@ -40,8 +40,6 @@ PATIENCE = 2.0
 """Seconds until the broker counts as unreachable."""
 _LOCAL = frozenset({"clusters"})
 """Views that show settings of this machine."""
-_SHARED = frozenset({"hosts", "schedulers"})
-"""Views of what belongs to no network."""
 
 
 @dataclass(frozen=True)
@@ -123,8 +121,6 @@ class Cockpit(App[None], inherit_bindings=False):
         self.input_history = InputHistory(history)
         self.shell = options.shell
         left_out = _LOCAL if self.is_remote else frozenset()
-        if options.token and options.token.networks:
-            left_out |= _SHARED
         self.views: dict[str, type[View]] = {
             view.word: view for view in VIEWS if view.word not in left_out
         }

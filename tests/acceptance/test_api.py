@@ -165,7 +165,7 @@ def test_a_token_gives_what_its_role_says(api: Api, cluster: Cluster) -> None:
     assert api("GET", "/v1/processors", viewer).json()["items"][0]["name"] == "price"
     refused = api("POST", at("echo"), viewer)
     assert (refused.status_code, refused.json()["code"]) == (403, 6)
-    assert api("GET", "/v1/agents", viewer).status_code == 403, "hosts belong to no network"
+    assert api("GET", "/v1/agents", viewer).json()["items"], "hosts serve all networks"
     cluster.flowctl("token", "rm", "ana")
     assert api("GET", "/v1/processors", viewer).status_code == 401
     assert api("GET", "/v1/processors").headers["www-authenticate"].startswith("Bearer")

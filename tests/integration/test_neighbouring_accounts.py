@@ -176,7 +176,7 @@ def test_the_original_keeps_control_of_a_role_that_a_copy_uses(both: list[Instal
     with original.control() as control:
         for change in CHANGES:
             change(control, original.management)
-        assert not accounts.delete(control, NAME, original.management)
+        assert "kept without a login" in accounts.delete(control, NAME, original.management)
     with pytest.raises(psycopg2.OperationalError, match="not permitted to log in"):
         copy.team.sql(NAME, "SELECT 1")
     original.add()
@@ -263,5 +263,5 @@ def test_the_owner_needs_admin_option_from_postgres_16_on(both: list[Installatio
         team.superuser(error.value.remedy.partition(": ")[2])
     assert team.sql(OWNER, has_option) == [(True,)]
     with original.control() as control:
-        accounts.delete(control, NAME, original.management)
+        assert not accounts.delete(control, NAME, original.management)
     assert original.login() == ("", None)

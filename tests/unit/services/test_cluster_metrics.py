@@ -98,7 +98,7 @@ def test_a_scrape_contains_calls_queues_processors_agents_alerts_and_the_leader(
     assert ("flowctl_calls_total", "mail", "finished", "quiet") not in found, "it is not recorded"
 
 
-def test_a_token_for_one_network_sees_no_other_and_no_hosts(cluster: Control) -> None:
+def test_a_token_for_one_network_sees_the_hosts_but_no_other_network(cluster: Control) -> None:
     token = Token(
         name="mail", role=Role.VIEWER, networks=("mail",), created_by="me",
         created_at=stores.NOON, expires_at=None,
@@ -106,7 +106,8 @@ def test_a_token_for_one_network_sees_no_other_and_no_hosts(cluster: Control) ->
     found = scraped(cluster.limited(token))
     assert ("flowctl_calls_total", "mail", "failed", "quiet") in found
     words = {word for key in found for word in key}
-    assert words.isdisjoint({"shop", "parse", "h1", "flowctl_agent_up", ODD})
+    assert words.isdisjoint({"shop", "parse", ODD})
+    assert found["flowctl_agent_up", "h1"] == 1
 
 
 def test_a_broker_that_does_not_answer_is_a_value(

@@ -84,7 +84,7 @@ def test_an_edit_keeps_comments_and_adds_new_ones(me: Control) -> None:
         editing.planned(me, editing.draft(me, "network", "shop"))
 
 
-def test_comments_are_no_change(me: Control) -> None:
+def test_comments_make_no_version(me: Control) -> None:
     """As after an upgrade: the network was applied by a release that stored none."""
     me.store.flows.comment("shop", ())
     before, count = me.store.flows.network("shop"), len(change_log.history(me, "shop"))
@@ -92,7 +92,9 @@ def test_comments_are_no_change(me: Control) -> None:
     assert planned.changes.is_empty
     recipes.apply(me, planned)
     assert me.store.flows.network("shop") == before
-    assert len(change_log.history(me, "shop")) == count
+    recipes.apply(me, planned)
+    entry, *earlier = change_log.history(me, "shop")
+    assert (entry.result, entry.version, len(earlier)) == ("comments changed", 0, count)
     assert recipes.export(me, "shop") == RECIPE
 
 

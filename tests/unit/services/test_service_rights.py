@@ -21,6 +21,7 @@ from flowctl.services import (
     logs,
     networks,
     processors,
+    pulse,
     queues,
     recipes,
     sockets,
@@ -122,11 +123,19 @@ def test_queues_of_other_networks_are_not_found(control: Control) -> None:
         queues.find(limited, "mail.parse.rows")
 
 
-def test_hosts_are_not_shown_to_a_limited_user(control: Control) -> None:
+def test_a_limited_token_sees_hosts_but_cannot_change_them(control: Control) -> None:
+    beat(control.store, "h1")
+    fleet.request_agent(control, "h1", Desired.PAUSED)
+    limited = control.limited(token(Role.ADMIN, "shop"))
     for kind in ("agent", "node", "scheduler"):
-        assert not kinds.page(control.limited(token(Role.VIEWER)), kind).names
-        with pytest.raises(Denied, match="belongs to no network"):
-            kinds.page(control.limited(token(Role.ADMIN, "shop")), kind)
+        assert kinds.page(limited, kind).names == kinds.page(control, kind).names
+    assert kinds.sheet(limited, "agent", "h1")
+    assert [agent.name for agent in pulse.take(limited).agents] == ["h1"]
+    events = limited.store.events.list(kind="agent")
+    assert events
+    assert events == control.store.events.list(kind="agent")
+    with pytest.raises(Denied, match="in all networks"):
+        fleet.request_agent(limited, "h1", Desired.RUNNING)
 
 
 def test_a_change_is_recorded_and_undone_as_that_of_the_token(control: Control) -> None:
