@@ -31,6 +31,7 @@ CHANGES = {
 }
 """Statements of an operator, with the object that the history names."""
 DEVELOPMENT = {
+    """UPDATE network SET comments = '[{"path": "end", "text": "x"}]'""": "network/shop",
     "UPDATE task SET code = 'x'": "task/rows",
     """UPDATE plug SET spec = jsonb_set(spec::jsonb, '{argument}', '"x"')::text""": "plug/parse.rows-store.save",
     "DELETE FROM socket WHERE name = 'parse.tick'": "socket/parse.tick",

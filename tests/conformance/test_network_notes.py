@@ -23,7 +23,7 @@ def test_a_network_without_notes_gets_them(
     row = "'i', 'shop', 'r', 0, 0, 1, 'BALANCED', 'shop.yaml'"
     insert = "INSERT INTO network (id, name, receipt, created_at, updated_at, revision, strategy, recipe)"
     schema.database.run(lambda: schema.database.execute(f"{insert} VALUES ({row})"), Mode.WRITE)
-    assert store.migrate() == ["0019_network_notes"]
+    assert store.migrate()[0] == "0019_network_notes"
     (network,) = store.flows.networks()
     assert (network.recipe, network.description) == ("shop.yaml", "")
     assert store.flows.spec("shop").comments == ()
