@@ -7,13 +7,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
 from flowctl.client.durations import Duration, timeout_seconds
 from flowctl.client.session import ClientSession
 from flowctl.client.values import value_of
-from flowctl.errors import NotFound, TimedOut
+from flowctl.clock import within
+from flowctl.errors import NotFound, Refused, TimedOut, Unavailable
 from flowctl.model.calls import Answer, Call
 from flowctl.model.flow import Socket as Record
 from flowctl.model.states import TERMINAL, CallStatus
@@ -77,6 +79,8 @@ class Handle:
             Refused: its processor does not record results.
         """
         timeout = timeout_seconds(timeout)
+        if self._has_failed:
+            self._refresh(timeout)
         if self.is_known:
             return self._value()
         self._refuse_unrecorded()
@@ -95,6 +99,8 @@ class Handle:
             Refused: its processor does not record results.
         """
         timeout = timeout_seconds(timeout)
+        if self._has_failed:
+            await asyncio.to_thread(self._refresh, timeout)
         if self.is_known:
             return self._value()
         if not self._pending.expects_reply:
@@ -106,19 +112,30 @@ class Handle:
         return self._value()
 
     def keep(self, answer: Answer) -> None:
-        """Store the outcome of the call, which never changes."""
+        """Store the outcome of the call."""
         self._pending.answer = answer
 
     @property
     def is_known(self) -> bool:
-        """Whether the outcome is known, so that `result` returns at once."""
+        """Whether the outcome is known, so that `result` does not wait unless a failed call runs again."""
         return self._pending.answer is not None
+
+    @property
+    def _has_failed(self) -> bool:
+        answer = self._pending.answer
+        return answer is not None and answer.failure is not None
+
+    def _refresh(self, timeout: float | None) -> None:
+        """Check that the failure still holds; it does if the flow is closed or the database is unavailable."""
+        with suppress(Refused, Unavailable, TimedOut), within(timeout):
+            self._pending.refresh(self._session.control)
 
     def _refuse_unrecorded(self) -> None:
         """Refuse to wait for a result that is not recorded; calls that request a reply are checked when sent."""
         control = self._session.control
         if self._record and not self._pending.expects_reply and not self._pending.poll(control):
-            calls.refuse_unrecorded(control, self._record)
+            with suppress(NotFound):  # renamed or deleted: the call still gets an outcome
+                calls.refuse_unrecorded(control, self._record)
 
     def _late(self, timeout: float | None) -> TimedOut:
         name = self._record.name if self._record else "the call"

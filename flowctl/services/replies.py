@@ -61,7 +61,7 @@ class PendingCall:
         self.expects_reply = expects_reply
         """Whether a reply is expected."""
         self.answer: Answer | None = None
-        """The outcome; it never changes."""
+        """The outcome. A result never changes; see `refresh` for a failure."""
         self.times: CallTimes | None = None
         """Filled in while the call proceeds, if its sender wants to know them."""
         self.state = calls.QUEUED
@@ -97,6 +97,15 @@ class PendingCall:
             elif self.state.startswith(calls.WAITS_AGAIN):
                 self.answer = self._missing.cancelled(control)
         return self.answer
+
+    def refresh(self, control: Control) -> None:
+        """Forget a failure that the record no longer has, because the message returned to its queue."""
+        if (answer := self.answer) is None:
+            return
+        with suppress(NotFound):
+            call = calls.find(control, answer.id)
+            if (call.status, call.failure) != (answer.status, answer.failure):
+                self.answer, self.expects_reply = None, False
 
     @cached_property
     def _missing(self) -> MissingCall:
@@ -207,7 +216,7 @@ def _queued(control: Control, socket: Socket) -> str:
     try:
         why = health.unserved(control, socket.network, socket.processor)
     except NotFound:
-        why = f"{socket.processor} was removed"
+        why = f"{socket.processor} was removed or renamed"
     if why:
         return f"{calls.QUEUED}: {why}"
     depth = control.broker.depth([socket.queue]).get(socket.queue)

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import asyncio
+from collections.abc import Callable, Iterator
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
@@ -11,7 +12,9 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from flowctl.errors import NotFound, Refused
+from flowctl.client.handles import Handle
+from flowctl.client.session import ClientSession
+from flowctl.errors import CallFailed, NotFound, Refused, TimedOut
 from flowctl.model.access import Role
 from flowctl.model.calls import Call
 from flowctl.model.canvas import Parallel, Pipeline, Step
@@ -28,10 +31,11 @@ from flowctl.services import (
     missing_calls,
     queue_contents,
     queues,
+    renaming,
     undo,
 )
 from flowctl.services.control import Control, open_control
-from flowctl.services.replies import PendingCall, Requester
+from flowctl.services.replies import PendingCall, Requester, pending_of
 from flowctl.services.results import RecordedCall
 from flowctl.services.run_progress import RunProgress
 from flowctl.settings import load
@@ -200,6 +204,42 @@ def test_undo_of_a_purge_reopens_the_call_and_its_canvas(control: Control) -> No
     (entry,) = undo.undo(control)
     assert undo.effect(control, entry) == f"1 message back to {WORK}"
     assert (end_of(control, step.id), end_of(control, canvas)) == (("queued", ""), ("waiting", ""))
+
+
+def open_session(control: Control) -> ClientSession:
+    session = ClientSession(control.settings)
+    session._control = control
+    return session
+
+
+@pytest.mark.parametrize(
+    "result", [lambda handle: handle.result(0), lambda handle: asyncio.run(handle.aresult(0))]
+)
+def test_a_handle_follows_its_failed_call_when_it_runs_again(
+    control: Control, result: Callable[[Handle], object]
+) -> None:
+    socket = set_up(control, network())
+    ids = calls.send(control, socket, ONE)
+    handle = Handle(open_session(control), pending_of(socket, ids), socket)
+    queues.purge(control, WORK)
+    for _ in range(2):
+        with pytest.raises(CallFailed, match="purged"):
+            result(handle)
+    undo.undo(control)
+    with pytest.raises(TimedOut):
+        result(handle)
+    control.store.traffic.commit([stores.finished(ids[0])])
+    result(handle)
+    assert handle.status == "finished"
+
+
+def test_a_handle_waits_for_a_call_whose_processor_was_renamed(control: Control) -> None:
+    socket = set_up(control, network())
+    ids = calls.send(control, socket, ONE, delay=3600)
+    handle = Handle(open_session(control), pending_of(socket, ids), socket)
+    renaming.rename_processor(control, "n/b", "c")
+    with pytest.raises(TimedOut, match="delayed until"):
+        handle.result(0)
 
 
 def test_a_canvas_fails_when_a_step_is_cancelled_that_no_worker_receives(control: Control) -> None:
