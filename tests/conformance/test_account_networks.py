@@ -176,6 +176,7 @@ def test_payloads_can_be_hidden(team: Team, tmp_path: Path) -> None:
     with team.store("blind") as store:
         assert store.traffic.call("c1").output == ""
         assert store.traffic.calls(CallFilter())[1] == 1
+        assert len(store.traffic.representatives(CallFilter(), [stores.NOON])) == 1
         for read in (store.traffic.result, store.traffic.input):
             with pytest.raises(Denied, match="may not read the inputs and results"):
                 read("c1")

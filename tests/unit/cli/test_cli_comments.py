@@ -19,13 +19,13 @@ processors:
 """
 
 
-def test_comments_of_a_file_are_no_change(tmp_path: Path) -> None:
+def test_comments_of_a_file_make_no_version(tmp_path: Path) -> None:
     flowctl = Command(tmp_path / "home")
     flowctl.ok("apply", "-", "-y", stdin=RECIPE)
     commented = RECIPE.replace("  price:", "  # Prices without VAT\n  price:")
     for command in ("plan", "diff"):
         flowctl.ok(command, "-", "--exit-code", stdin=commented)
-    assert "nothing to change" in flowctl.ok("apply", "-", "-y", stdin=commented).err
+    assert "comments changed" in flowctl.ok("apply", "-", "-y", stdin=commented).err
     assert flowctl.ok("versions", "shop").out.count("shop@") == 1
     assert flowctl.ok("export", "shop").out == commented
     flowctl.ok("apply", "-", "-y", stdin=RECIPE)
