@@ -63,7 +63,7 @@ class LazyBroker(ProcessBound):
         self._broker = None
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, repr=False, eq=False)
 class Control:
     """The four things that every service needs."""
 
@@ -97,7 +97,7 @@ class Control:
 
     @property
     def networks(self) -> tuple[str, ...]:
-        """The networks that the user is limited to, who then sees no hosts; empty means all."""
+        """The networks that the token is limited to; empty means all."""
         return self.token.networks if self.token else ()
 
     def limited(self, token: Token) -> Control:
