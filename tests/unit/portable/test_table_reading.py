@@ -115,7 +115,8 @@ def test_what_would_lose_a_cell_is_refused_before_the_first_row(text: str, messa
 
 
 @pytest.mark.parametrize(
-    ("content", "kind"), [(gzip.compress(b"a,b"), "gzip"), (b"PK\x03\x04\x14\0\xa4", "workbook")]
+    ("content", "kind"),
+    [(gzip.compress(b"a,b", mtime=0), "gzip"), (b"PK\x03\x04\x14\0\xa4", "workbook")],
 )
 def test_packed_files_are_not_taken_for_a_code_page(content: bytes, kind: str) -> None:
     with pytest.raises(charsets.Undecodable, match=kind):
