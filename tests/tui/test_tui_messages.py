@@ -95,7 +95,7 @@ def test_what_is_gone_says_so_and_a_run_that_is_unknown_too(waits: Home) -> None
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run("peek q/shop.parse.do")
         await screen.until_says("3 messages")
-        queues.purge(waits.control, QUEUE)
+        waits.control.broker.purge(QUEUE)  # leaves no record of the run
         await screen.press("enter")
         await screen.until_says('message "00000000')
         await screen.press("escape", "r")

@@ -21,6 +21,7 @@ import pytest
 
 from flowctl.cli import app as shell
 from flowctl.errors import FlowError
+from flowctl.model.call_queries import CallFilter
 from flowctl.model.inputs import keep
 from flowctl.model.messages import Failure
 from flowctl.model.states import AgentStatus, CallStatus, Desired
@@ -144,7 +145,9 @@ def standing(control: Control) -> dict[str, Any]:
     store = control.store
     names = sorted(network.name for network in store.flows.networks())
     held = {row.name: row.ready for row in [*queues.listed(control), *trash.listed(control)]}
-    recorded = kinds.page(control, "call", Selection(rows=1000)).items
+    # A restored message has a record where it had none, and waits as before.
+    started = CallFilter(status=tuple(set(CallStatus) - {CallStatus.QUEUED}))
+    recorded = kinds.page(control, "call", Selection(rows=1000, calls=started)).items
     found = {
         "networks": {name: builtin(store.journal.desired_state(name)) for name in names},
         "agents": {agent.name: str(agent.requested_status) for agent in store.fleet.agents()},

@@ -107,7 +107,7 @@ class Schedules(ListView):
             ),
         ),
         change(
-            "schedule.overlap", "O", "set whether runs may overlap", Danger.MILD,
+            "schedule.overlap", "C", "set whether runs may overlap", Danger.MILD,
             Effect(
                 command("schedule set", _overlap_arguments), _set_overlap, "overlap",
                 argument="(allow, skip, queue-one)",
