@@ -22,8 +22,8 @@ _SHOWN = 5
 """The maximum number of names in a sentence."""
 KEEPS_RUNNING = ("the previous version keeps running", "the version before keeps serving")
 """The first line of an error while the previous version still runs; older agents write the second."""
-_RECONNECT = 15.0
-"""Seconds that a worker may be without database or broker before waiting for it ends."""
+_RECONNECT = 60.0
+"""Seconds that a worker may be without database or broker before waiting for it ends: they may be starting."""
 
 _RESTING = {
     Desired.PAUSED: frozenset({ProcessorStatus.PAUSED}),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -98,6 +99,7 @@ def test_a_cluster_in_containers(composition: Composition, tmp_path: Path) -> No
         lambda: composition.agents() == {"agent1": ("running", 2), "agent2": ("running", 2)},
         "agents run",
     )
+    until(lambda: re.search(r"^broker +ok", flowctl("doctor").out, re.MULTILINE), "RabbitMQ runs")
     composition("exec", "-T", "scheduler", "flowctl", "apply", "-", "--wait", "-y", stdin=RECIPE)
     assert json.loads(flowctl.ok("call", "price.total", "3").out) == [12, 1000]
     for service in ("scheduler", "agent1", "agent2"):

@@ -38,11 +38,12 @@ def run(names: Sequence[str], options: Options, record: Path | None) -> dict[str
     """
     began = time.monotonic()
     told = _new_record(options)
-    own: dict[str, str] = {}
+    own: dict[str, object] = {}
     if record and record.exists():
         earlier = _without(json.loads(record.read_text()), names)
         if any(PARTS[name].by_default for name in PARTS.keys() - names):
-            own, told = {"date": told["date"], "machine": told["machine"]}, earlier
+            own = {"date": told["date"], "machine": told["machine"], "rounds": options.rounds}
+            told = earlier
         else:  # parts that only run when they are named stay on record
             told |= {kind: earlier[kind] for kind in _BY_PART}
     for number, name in enumerate(names, 1):

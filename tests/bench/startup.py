@@ -14,7 +14,7 @@ from tests.bench.figures import Notes
 from tests.bench.idle import RECIPE
 from tests.bench.options import Options
 
-ROUNDS = 15
+ROUNDS = 60
 GOES = 3
 PATIENCE = 120.0
 

@@ -122,6 +122,8 @@ def run(told: dict[str, Any]) -> str:
     ]
     separate = {name: part for name, part in parts.items() if "date" in part}
     runs = {name: f"{part['date']}; {part['machine']}" for name, part in separate.items()}
+    if "race" in separate:
+        runs["race"] += f"; rounds: {separate['race'].get('rounds', rounds)}"
     for when in dict.fromkeys(runs.values()):
         names = ", ".join(f"`{name}`" for name in runs if runs[name] == when)
         lines.append(f"Measured separately: {names} on {when}.")
