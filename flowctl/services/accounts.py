@@ -17,11 +17,11 @@ from typing import TYPE_CHECKING
 from flowctl.addresses import with_login
 from flowctl.broker.rabbit.permissions import is_unlimited
 from flowctl.contexts import DEFAULT, Context
-from flowctl.errors import Conflict, Denied, InvalidInput, NotFound, Refused, Unavailable
+from flowctl.errors import Conflict, Denied, FlowError, InvalidInput, NotFound, Refused, Unavailable
 from flowctl.formatting import first_of
 from flowctl.model.access import DAEMONS, Account, Right, Role
 from flowctl.recipe.scalars import NAME
-from flowctl.services import change_log
+from flowctl.services import change_log, queues
 from flowctl.services.control import Control, current_user
 
 if TYPE_CHECKING:
@@ -77,7 +77,16 @@ def add(control: Control, account: Account, management: str = "") -> Context:
         _note(control, "add", account.name, f"{account.role} account {account.name} added")
 
     _change(control, users, account, password, insert)
+    _declare_queues(control, account)
     return context_of(control, account, password)
+
+
+def _declare_queues(control: Control, account: Account) -> None:
+    """Let a limited account send before any scheduler has run: it cannot create queues itself."""
+    flows = control.store.flows
+    with suppress(FlowError):  # the password must be returned in any case
+        for network in account.networks:
+            queues.declare(control, queues.specs_of(flows.sockets(network), flows.plugs(network)))
 
 
 def update(control: Control, account: Account, management: str = "") -> bool:

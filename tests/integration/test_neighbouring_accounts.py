@@ -265,3 +265,8 @@ def test_the_owner_needs_admin_option_from_postgres_16_on(both: list[Installatio
     with original.control() as control:
         assert not accounts.delete(control, NAME, original.management)
     assert original.login() == ("", None)
+
+
+def test_a_limited_account_finds_its_queues_without_a_scheduler(both: list[Installation]) -> None:
+    with both[0].control() as control:
+        assert "shop.parse.rows" in control.broker.depth(["shop.parse.rows"])
