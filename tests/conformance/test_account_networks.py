@@ -318,7 +318,9 @@ def test_a_loaded_dump_creates_the_accounts(team: Team, shared_postgres: Postgre
     other = Team(shared_postgres)
     try:
         other.owner.dumps.load(iter(b"".join(lines).decode().splitlines()), "dump")
-        other.sql("ana", "UPDATE processor SET restarts = restarts")
+        assert other.sql(
+            "ana", "SELECT has_column_privilege('processor', 'restarts', 'UPDATE')"
+        ) == [(True,)]
     finally:
         other.close()
     team.sql("ana", "SELECT 1")  # its role is in use here
