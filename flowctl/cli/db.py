@@ -14,7 +14,7 @@ import typer
 from flowctl import texts
 from flowctl.cli.flags import Flags, OutputFormat
 from flowctl.cli.lazy import command_app
-from flowctl.cli.output import json_text, refuse_names, save, say, show_document, show_object
+from flowctl.cli.output import json_text, save, say, show_document, show_object
 from flowctl.cli.parameters import Yes
 from flowctl.cli.session import Session, session_of
 from flowctl.errors import InvalidInput
@@ -74,7 +74,6 @@ def as_json(
 ) -> None:
     """Print all tables as a JSON document for other programs; to back up or move them, use `dump`."""
     session = session_of(ctx)
-    refuse_names(session.flags, "tables")
     with session.control() as control:
         document = {
             "version": VERSION,

@@ -10,7 +10,7 @@ import typer
 from flowctl.cli import exit_codes
 from flowctl.cli.flags import OutputFormat
 from flowctl.cli.lazy import command_app
-from flowctl.cli.output import emit, refuse_names, show_document, show_table
+from flowctl.cli.output import emit, show_document, show_table
 from flowctl.cli.session import session_of
 from flowctl.errors import NotFound
 from flowctl.model.naming import nearest
@@ -39,8 +39,7 @@ def explain(
         show_table(values_table(path, keys, rows), session.flags)
         return
     found = find(describe(), [part for part in path.split(".") if part])
-    refuse_names(session.flags, "an explanation")
-    if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
+    if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE, OutputFormat.NAME):
         emit("".join(f"{line}\n" for line in _lines(path or "recipe", found)))
     else:
         show_document(found, session.flags)

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from flowctl.cli.completion import complete_processor
 from flowctl.cli.flags import Flags, OutputFormat
 from flowctl.cli.lazy import command_app
-from flowctl.cli.output import emit, emit_csv, refuse_names, say, show_lines, show_object
+from flowctl.cli.output import emit, emit_csv, say, show_lines, show_object
 from flowctl.cli.parameters import Since, Until, moment
 from flowctl.cli.session import session_of
 from flowctl.errors import InvalidInput
@@ -70,7 +70,6 @@ def logs(
 ) -> None:
     """Show the logs of all hosts, oldest first."""
     session = session_of(ctx)
-    refuse_names(session.flags, "lines of logs")
     if follow and until:
         raise InvalidInput("give --follow or --until, not both")
     with session.control() as control:

@@ -255,12 +255,6 @@ def show_names(names: Iterable[object]) -> None:
     emit("".join(f"{name}\n" for name in names))
 
 
-def refuse_names(flags: Flags, subject: str) -> None:
-    """Raise `InvalidInput` for `-o name`, in a command that prints nothing with a name."""
-    if flags.output is OutputFormat.NAME:
-        raise InvalidInput(f"-o name does not apply to {subject}", remedy="omit it, or use -o json")
-
-
 def show_rows(values: Iterable[Any], flags: Flags) -> None:
     """Write values as CSV: the keys of objects are columns, other values are in the column `value`."""
     from flowctl.portable import tables

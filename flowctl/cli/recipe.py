@@ -13,7 +13,7 @@ from flowctl.cli import exit_codes
 from flowctl.cli.completion import complete_network
 from flowctl.cli.flags import OutputFormat
 from flowctl.cli.lazy import command_app
-from flowctl.cli.output import emit, refuse_names, save, say, show_document, show_object
+from flowctl.cli.output import emit, save, say, show_document, show_object
 from flowctl.cli.parameters import Timeout, Wait, Yes, seconds
 from flowctl.cli.session import Session, read_stdin, session_of
 from flowctl.cli.streams import tell
@@ -274,9 +274,8 @@ def _show_text(session: Session, text: str) -> None:
     """Print a recipe as YAML or JSON; `apply` accepts both.
 
     Raises:
-        InvalidInput: the output format is CSV or names.
+        InvalidInput: the output format is CSV.
     """
-    refuse_names(session.flags, "a recipe")
     if session.flags.output is OutputFormat.CSV:
         raise InvalidInput("a recipe cannot be written as CSV", remedy="use -o yaml or -o json")
     if session.flags.output in (OutputFormat.JSON, OutputFormat.JSONL) or session.flags.jq:

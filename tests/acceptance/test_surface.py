@@ -182,24 +182,27 @@ def test_every_command_that_deletes_accepts_yes() -> None:
 
 
 @pytest.mark.parametrize(
-    ("line", "code", "pattern"),
+    ("line", "pattern"),
     [
-        ("status", 0, r"agent/\S+\n(processor/\w+/\w+\n)+"),
-        ("trace FAILED", 0, r"(call/\w{32}\n)+"),
-        ("plan -", 0, r"network/planned\n"),
-        ("wait processor surface/p", 0, r"processor/surface/p\n"),
-        ("version", 0, r"[\d.]+\w*\n"),
-        ("logs", 2, ""),
-        ("export surface", 2, ""),
-        ("db json", 2, ""),
+        ("status", r"agent/\S+\n(processor/\w+/\w+\n)+"),
+        ("trace FAILED", r"(call/\w{32}\n)+"),
+        ("plan -", r"network/planned\n"),
+        ("wait processor surface/p", r"processor/surface/p\n"),
+        ("version", r"[\d.]+\w*\n"),
+        ("logs", r"(?s).*"),
+        ("export surface", r"(?s).*network: surface\n.*"),
+        ("explain version", r"(?s).*version.*"),
+        ("db json", r'(?s).*"kind": "database".*'),
     ],
 )
-def test_names_are_printed_or_refused(surface: Command, line: str, code: int, pattern: str) -> None:
+def test_name_format_prints_names_or_the_usual_output(
+    surface: Command, line: str, pattern: str
+) -> None:
     words = line.split()
     if "FAILED" in words:
         words[-1] = surface.ok("errors", "-o", "name").out.split()[0]
     answer = surface(*words, "-o", "name", stdin=SHOP.replace("shop", "planned"))
-    assert answer.code == code, answer
+    assert answer.code == 0, answer
     assert re.fullmatch(pattern, answer.out), answer
 
 
