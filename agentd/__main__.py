@@ -17,27 +17,29 @@ from queue import SimpleQueue
 from urllib.parse import quote
 
 import flowctl
-from agentd import environments, instance_lock, worker_timeouts
-from agentd.allowed_sources import check_patterns
+from agentd import environments
 from agentd.daemon import Daemon
-from agentd.event_sources import Builders, QueueItem, Watcher
-from agentd.host_offer import HostOffer, parse_gpus, parse_memory
-from agentd.idle_queues import IdleQueues
+from agentd.execution import worker_timeouts
+from agentd.host.host_offer import HostOffer, parse_gpus, parse_memory
 from agentd.log_server import LogServer
-from agentd.machine import Machine
+from agentd.machine.machine import Machine
+from agentd.provisioning.allowed_sources import check_patterns
 from agentd.state_sync import StateSync, describe_agent
-from agentd.worker_processes import WorkerProcesses
-from flowctl import log
+from agentd.supervisor.event_sources import Builders, QueueItem, Watcher
+from agentd.supervisor.idle_queues import IdleQueues
+from agentd.supervisor.worker_processes import WorkerProcesses
+from agentd.system import instance_lock
 from flowctl.clock import SystemClock
-from flowctl.daemon_options import add_health_options, epilog
+from flowctl.config.settings import Settings, load
 from flowctl.errors import FlowError, InvalidInput
-from flowctl.hardening import hide
 from flowctl.model.synonyms import option
 from flowctl.planning.host_install import check_labels
-from flowctl.services import secret_keys
+from flowctl.process import log
+from flowctl.process.daemon_options import add_health_options, epilog
+from flowctl.process.hardening import hide
+from flowctl.services.access import secret_keys
 from flowctl.services.control import open_control
-from flowctl.services.host_limits import usable_cpus
-from flowctl.settings import Settings, load
+from flowctl.services.hosts.host_limits import usable_cpus
 
 _log = logging.getLogger(__name__)
 # -P: the folder that agentd was started in must not shadow modules of a worker.

@@ -13,7 +13,7 @@ from queue import Empty, SimpleQueue
 
 from msgspec import Struct
 
-from agentd.daemon_actions import (
+from agentd.machine.daemon_actions import (
     BuildEnvironment,
     Command,
     CutWorkerShort,
@@ -24,16 +24,8 @@ from agentd.daemon_actions import (
     StartWorker,
     WatchQueues,
 )
-from agentd.event_sources import (
-    Builders,
-    ProcessEnded,
-    QueueItem,
-    SignalReceived,
-    StatusFileChanged,
-    Watcher,
-)
-from agentd.idle_deployments import is_waking, spare_interpreter
-from agentd.inputs import (
+from agentd.machine.idle_deployments import is_waking, spare_interpreter
+from agentd.machine.inputs import (
     Adopted,
     AssignmentsRead,
     BuildFailure,
@@ -43,12 +35,20 @@ from agentd.inputs import (
     StopRequested,
     Tick,
 )
-from agentd.machine import Machine
+from agentd.machine.machine import Machine
 from agentd.state_sync import StateSync
-from agentd.worker_processes import WorkerProcesses
-from flowctl import systemd
+from agentd.supervisor.event_sources import (
+    Builders,
+    ProcessEnded,
+    QueueItem,
+    SignalReceived,
+    StatusFileChanged,
+    Watcher,
+)
+from agentd.supervisor.worker_processes import WorkerProcesses
 from flowctl.clock import Clock
 from flowctl.model.states import HALTED
+from flowctl.process import systemd
 
 _log = logging.getLogger(__name__)
 TICK = 0.25

@@ -21,24 +21,31 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import replace
 
-from agentd.allowed_sources import check_assignment
-from agentd.builds import BuildLog, build_lock, is_locked, run, staging_folder, unfinished_builds
-from agentd.codefiles import package_digest
 from agentd.containers import images, interpreter
 from agentd.containers.packages import install
-from agentd.files import write_atomically
-from agentd.git_urls import passwords
-from agentd.inputs import BuiltEnvironment
-from agentd.mirrors import NO_REDIRECTS, git_settings
-from agentd.sources import Code, fetch_code, locate_packages
-from agentd.worker.variables import secret_value
+from agentd.execution.variables import secret_value
+from agentd.machine.inputs import BuiltEnvironment
+from agentd.provisioning.allowed_sources import check_assignment
+from agentd.provisioning.builds import (
+    BuildLog,
+    build_lock,
+    is_locked,
+    run,
+    staging_folder,
+    unfinished_builds,
+)
+from agentd.provisioning.codefiles import package_digest
+from agentd.provisioning.git_urls import passwords
+from agentd.provisioning.mirrors import NO_REDIRECTS, git_settings
+from agentd.provisioning.sources import Code, fetch_code, locate_packages
+from agentd.system.files import write_atomically
 from flowctl import decoding
 from flowctl.clock import Clock, SystemClock
+from flowctl.config.settings import Settings, load
 from flowctl.errors import BuildFailed
-from flowctl.model.flow import ProcessorSpec, SourceKind
-from flowctl.model.placement import Assignment
-from flowctl.recipe import requirements
-from flowctl.settings import Settings, load
+from flowctl.model.cluster.placement import Assignment
+from flowctl.model.networks.flow import ProcessorSpec, SourceKind
+from flowctl.recipe.syntax import requirements
 
 INSTALL_SECONDS = 1200.0
 _DIGEST = re.compile("[0-9a-f]{24}")

@@ -15,11 +15,11 @@ from typing import Protocol
 from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import GaugeMetricFamily, Metric
 
-from agentd import processes
 from agentd.daemon import DaemonStatus
-from flowctl import health_server
+from agentd.host import processes
 from flowctl.clock import Clock
-from flowctl.health_server import Page
+from flowctl.process import health_server
+from flowctl.process.health_server import Page
 
 STALE = 10.0
 """Seconds without a tick after which the main thread counts as stuck."""

@@ -15,16 +15,16 @@ from typing import TYPE_CHECKING, Protocol
 
 import msgspec
 
-from agentd import codefiles
 from agentd.containers.image_requests import FindImages, UnusedImages
+from agentd.provisioning import codefiles
 from flowctl import decoding
 from flowctl.errors import FlowError
-from flowctl.model.log_requests import Ask
+from flowctl.model.cluster.log_requests import Ask
 
 if TYPE_CHECKING:
     from flowctl.services.agent_questions import Question
     from flowctl.services.control import Control
-    from flowctl.services.edited_files import Code
+    from flowctl.services.networks.edited_files import Code
 
 _log = logging.getLogger(__name__)
 _PAUSE = 0.4
@@ -104,7 +104,8 @@ class LogServer:
             answers[key].tell(control)
 
     def _create_answer(self, ask: Ask) -> Responder:
-        from flowctl.services import agent_questions, remote_logs
+        from flowctl.services import agent_questions
+        from flowctl.services.logs import remote_logs
 
         question = decoding.decode(ask.body, agent_questions.Question)
         if question.code_of:
@@ -126,7 +127,7 @@ class EditedCode:
 
     def tell(self, control: Control) -> None:
         """Compare the present files with those that were loaded."""
-        from flowctl.services import edited_files
+        from flowctl.services.networks import edited_files
 
         if not self._is_told:
             answer = edited_files.AgentResponse(agent=self._agent, codes=list(self._compare()))
@@ -134,7 +135,7 @@ class EditedCode:
             control.store.log_requests.tell(self._ask.id, [msgspec.json.encode(answer).decode()])
 
     def _compare(self) -> Iterator[Code]:
-        from flowctl.services.edited_files import Code
+        from flowctl.services.networks.edited_files import Code
 
         for loaded in codefiles.read_loaded(self._workers):
             present = codefiles.read(loaded.source)

@@ -19,17 +19,17 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from agentd import processes, resources
 from agentd.containers.engine import engine_name, find_engine
-from agentd.daemon_actions import (
+from agentd.host import processes, resources
+from agentd.machine.daemon_actions import (
     DeleteWorker,
     FinishDeployment,
     ReportAgent,
     ReportDeployment,
     ReportWorker,
 )
-from agentd.event_sources import QueueItem
-from agentd.inputs import AssignmentsRead, DatabaseUnavailable
+from agentd.machine.inputs import AssignmentsRead, DatabaseUnavailable
+from agentd.supervisor.event_sources import QueueItem
 from flowctl.clock import Clock, host_offset
 from flowctl.errors import (
     FlowError,
@@ -38,10 +38,10 @@ from flowctl.errors import (
     SchemaMismatch,
     StateUnavailable,
 )
-from flowctl.model.fleet import Agent, Resources
-from flowctl.model.log_requests import Ask
-from flowctl.model.reports import AgentBeat, WorkerBeat
-from flowctl.model.reservations import NO_OFFER, Offer
+from flowctl.model.cluster.fleet import Agent, Resources
+from flowctl.model.cluster.log_requests import Ask
+from flowctl.model.cluster.reports import AgentBeat, WorkerBeat
+from flowctl.model.networks.reservations import NO_OFFER, Offer
 from flowctl.model.states import AgentStatus, Desired
 
 if TYPE_CHECKING:

@@ -11,13 +11,14 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 import flowctl
-from flowctl import log, settings
-from flowctl.daemon_options import add_health_options, epilog, read_timeouts
+from flowctl.config import settings
 from flowctl.errors import FlowError, Misconfigured
-from flowctl.hardening import hide
+from flowctl.process import log
+from flowctl.process.daemon_options import add_health_options, epilog, read_timeouts
+from flowctl.process.hardening import hide
 from flowctl.services.control import open_control
-from schedulerd import otlp
 from schedulerd.daemon import Daemon
+from schedulerd.monitoring import otlp
 from schedulerd.policy import Policy
 
 DESCRIPTION = (

@@ -16,16 +16,16 @@ from functools import partial
 from queue import Empty, SimpleQueue
 
 from flowctl.errors import Conflict, FlowError, SchemaMismatch, StateUnavailable
-from flowctl.services import database
+from flowctl.process.systemd import READY, STOPPING, WATCHDOG, notify, status
 from flowctl.services.control import Control
-from flowctl.systemd import READY, STOPPING, WATCHDOG, notify, status
-from schedulerd import outbox, unrun_calls
-from schedulerd.leader import Leadership
-from schedulerd.leader_sign import LeaderSign
+from flowctl.services.maintenance import database
+from schedulerd.election.leader import Leadership
+from schedulerd.election.leader_sign import LeaderSign
+from schedulerd.fleet.planner import PlannerRun
 from schedulerd.leader_tasks import LeaderTasks
-from schedulerd.planner import PlannerRun
+from schedulerd.monitoring.retention import CautiousClock, retire
 from schedulerd.policy import Policy
-from schedulerd.retention import CautiousClock, retire
+from schedulerd.queues import outbox, unrun_calls
 from schedulerd.timer import RETRY_DELAY, Timer
 
 log = logging.getLogger(__name__)

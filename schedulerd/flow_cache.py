@@ -7,10 +7,10 @@ import threading
 from msgspec import Struct
 
 from flowctl.broker.base import QueueSpec
-from flowctl.model.flow import Plug, Processor, Socket
-from flowctl.model.naming import dead_queue, with_queue
+from flowctl.model.networks.flow import Plug, Processor, Socket
+from flowctl.model.networks.naming import dead_queue, with_queue
 from flowctl.services.control import Control
-from flowctl.services.queues import specs_of
+from flowctl.services.queues.queues import specs_of
 
 REVISION_MAX_AGE = 1.5
 """Seconds for which threads reuse a revision that another thread has read."""

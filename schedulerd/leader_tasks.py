@@ -3,20 +3,20 @@
 from __future__ import annotations
 
 from flowctl.services.control import Control
-from flowctl.services.timers import CancelledTimers, Dispatcher
-from schedulerd.alerts import AlertMonitor
-from schedulerd.autoscale import Autoscaler
-from schedulerd.cron import Cron
-from schedulerd.event_adaptors import Adaptors
+from flowctl.services.queues.timers import CancelledTimers, Dispatcher
+from schedulerd.fleet.autoscale import Autoscaler
+from schedulerd.fleet.planner import Planner
 from schedulerd.flow_cache import FlowCache
-from schedulerd.outbox import LeasedCalls
-from schedulerd.planner import Planner
+from schedulerd.monitoring.alerts import AlertMonitor
+from schedulerd.monitoring.event_adaptors import Adaptors
+from schedulerd.monitoring.stats import Sampler
 from schedulerd.policy import Policy
-from schedulerd.queue_requests import QueueRequests
-from schedulerd.queues import QueueSync
+from schedulerd.queues.outbox import LeasedCalls
+from schedulerd.queues.queue_requests import QueueRequests
+from schedulerd.queues.queues import QueueSync
+from schedulerd.queues.unrun_calls import UnrunCalls
+from schedulerd.schedules.cron import Cron
 from schedulerd.snapshot import SnapshotReader
-from schedulerd.stats import Sampler
-from schedulerd.unrun_calls import UnrunCalls
 
 
 class LeaderTasks:

@@ -5,12 +5,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from flowctl.model.retention import AGES
+from flowctl.model.cluster.retention import AGES
 
 
 @dataclass(frozen=True, slots=True)
 class Policy:
-    """The durations of the scheduler; `flowctl.daemon_options` reads them from the environment."""
+    """The durations of the scheduler; `flowctl.process.daemon_options` reads them from the environment."""
 
     lease_ttl: Annotated[float, "time after which a silent leader is replaced"] = 10.0
     lease_renew: Annotated[float, "interval of renewing the lease of the leader"] = 3.0

@@ -8,11 +8,11 @@ from msgspec import Struct
 
 from flowctl.broker.base import Depth
 from flowctl.errors import BrokerUnavailable
-from flowctl.model.placement import Fleet
-from flowctl.services import obstacles
+from flowctl.model.cluster.placement import Fleet
+from flowctl.services.cluster import obstacles
 from flowctl.services.control import Control
 from schedulerd.flow_cache import REVISION_MAX_AGE, CachedFlows, FlowCache
-from schedulerd.quiet_queues import QuietQueues
+from schedulerd.queues.quiet_queues import QuietQueues
 
 
 class Snapshot(Struct, frozen=True):

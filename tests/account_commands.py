@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from flowctl.cli.exit_codes import CONFLICT, NOT_FOUND
-from flowctl.model.access import Right
+from flowctl.cli.frame.exit_codes import CONFLICT, NOT_FOUND
+from flowctl.model.cluster.access import Right
 from tests.surface.listing import options
 
 OPEN = """

@@ -9,8 +9,8 @@ from typing import Any
 
 import psycopg2
 
-from flowctl.addresses import with_login
-from flowctl.model.access import Account, Role
+from flowctl.config.addresses import with_login
+from flowctl.model.cluster.access import Account, Role
 from flowctl.state.store import Store, open_store
 from tests.cluster import Cluster
 from tests.servers.postgres import PostgresServer

@@ -10,7 +10,7 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
 from agentd import __main__ as agentd
-from agentd import machine
+from agentd.machine import machine
 
 if __name__ == "__main__":
     # A test that waits for a hung worker does not wait for twenty seconds.

@@ -9,7 +9,7 @@ from typing import Any
 
 from msgspec import structs
 
-from flowctl.model.canvas import (
+from flowctl.model.calls.canvas import (
     BOUND,
     Canvas,
     Funnel,
@@ -20,9 +20,9 @@ from flowctl.model.canvas import (
     Segment,
     Step,
 )
-from flowctl.model.commits import Finished
+from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.messages import Failure, Outgoing
 from flowctl.model.ids import CallId
-from flowctl.model.messages import Failure, Outgoing
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store
 from tests.stores import call

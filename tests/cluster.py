@@ -20,10 +20,10 @@ from typing import TypeVar
 
 import psutil
 
+from flowctl.config.settings import Settings, load
 from flowctl.errors import Unavailable
-from flowctl.model.fleet import Worker
+from flowctl.model.cluster.fleet import Worker
 from flowctl.services.control import Control, open_control
-from flowctl.settings import Settings, load
 from tests import warm_cli
 from tests.stores import migrate
 

@@ -8,13 +8,13 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
-from agentd.worker.active_call import ActiveCall
-from agentd.worker.executor_manager import ExecutorCallbacks, ExecutorManager
-from agentd.worker.executors import Executor
-from agentd.worker.frames import Kind
-from agentd.worker.launch import PROGRAM, spawn
-from agentd.worker.prefetch import MeanDuration
-from agentd.worker.routing import CallEnd
+from agentd.execution.frames import Kind
+from agentd.execution.launch import PROGRAM, spawn
+from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.call.routing import CallEnd
+from agentd.worker.executors.executor_manager import ExecutorCallbacks, ExecutorManager
+from agentd.worker.executors.executors import Executor
+from agentd.worker.intake.prefetch import MeanDuration
 from flowctl.clock import SystemClock
 from tests.inbox import until
 

@@ -9,8 +9,8 @@ from flowctl.graph.build import Edge, Graph, Vertex
 from flowctl.graph.glyphs import ASCII, UNICODE
 from flowctl.graph.live import Overlay, PlugLive, ProcessorLive
 from flowctl.graph.picture import Drawing, text
-from flowctl.model.flow import Network, NetworkSpec, Plug, Processor, Socket, Topology
-from flowctl.model.naming import plug_name, plug_queue, socket_queue
+from flowctl.model.networks.flow import Network, NetworkSpec, Plug, Processor, Socket, Topology
+from flowctl.model.networks.naming import plug_name, plug_queue, socket_queue
 from flowctl.model.states import Desired, ProcessorStatus
 from flowctl.model.summaries import Trend
 from tests.picture import Reader

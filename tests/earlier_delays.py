@@ -12,7 +12,7 @@ import pika
 from flowctl.broker.embedded.wire import pack
 from flowctl.broker.properties import to_properties
 from flowctl.broker.rabbit.arguments import delay_level
-from flowctl.model.messages import Outgoing
+from flowctl.model.calls.messages import Outgoing
 
 
 def delay_in_broker(url: str, *messages: Outgoing) -> None:

@@ -9,8 +9,8 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from agentd.worker.frames import Frame, Kind, Reader, pack
-from agentd.worker.launch import Launched, kill_group, spawn
+from agentd.execution.frames import Frame, Kind, Reader, pack
+from agentd.execution.launch import Launched, kill_group, spawn
 from tests.inbox import PATIENCE
 
 BASE = getattr(sys, "_base_executable", sys.executable)

@@ -7,9 +7,9 @@ from datetime import UTC, datetime, timedelta
 
 import msgspec
 
-from flowctl.model.fleet import Agent, Deployment, Resources, Worker
-from flowctl.model.flow import Processor, ProcessorSpec, Source, SourceKind
-from flowctl.model.placement import Create, Fleet, PlacementStep, Resize, Retire
+from flowctl.model.cluster.fleet import Agent, Deployment, Resources, Worker
+from flowctl.model.cluster.placement import Create, Fleet, PlacementStep, Resize, Retire
+from flowctl.model.networks.flow import Processor, ProcessorSpec, Source, SourceKind
 from flowctl.model.states import (
     AgentStatus,
     DeploymentStatus,

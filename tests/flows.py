@@ -5,10 +5,12 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import Any
 
-from agentd.worker.active_call import ActiveCall, active_call_of
-from agentd.worker.routing import CallEnd, Route
+from agentd.worker.call.active_call import ActiveCall, active_call_of
+from agentd.worker.call.routing import CallEnd, Route
 from flowctl.broker.base import Delivery
-from flowctl.model.flow import (
+from flowctl.model.calls.messages import Message
+from flowctl.model.ids import CallId, RunId
+from flowctl.model.networks.flow import (
     Plug,
     PlugKind,
     PlugSpec,
@@ -19,9 +21,7 @@ from flowctl.model.flow import (
     Source,
     SourceKind,
 )
-from flowctl.model.ids import CallId, RunId
-from flowctl.model.messages import Message
-from flowctl.model.naming import plug_name, plug_queue, socket_queue
+from flowctl.model.networks.naming import plug_name, plug_queue, socket_queue
 from flowctl.model.states import Desired, ProcessorStatus
 
 NOW = datetime(2026, 11, 23, 12, 0, tzinfo=UTC)

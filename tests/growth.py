@@ -17,9 +17,9 @@ from textual.cache import FIFOCache, LRUCache
 
 from flowctl.model.states import ProcessorStatus
 from flowctl.planning.health import Health
-from flowctl.services import queues
 from flowctl.services.control import Control
-from flowctl.state.database import Database
+from flowctl.services.queues import queues
+from flowctl.state.db.database import Database
 from tests import stores
 from tests.screen import PATIENCE, Home, Screen
 

@@ -10,13 +10,13 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from agentd import processes
+from agentd.host import processes
 from flowctl.clock import SystemClock
-from flowctl.model.flow import NetworkSpec, ProcessorSpec, SocketSpec, Source, SourceKind
-from flowctl.model.placement import Create
+from flowctl.config.settings import load
+from flowctl.model.cluster.placement import Create
+from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SocketSpec, Source, SourceKind
 from flowctl.model.states import DeploymentStatus, Desired, WorkerStatus
-from flowctl.recipe.diff import diff
-from flowctl.settings import load
+from flowctl.recipe.changes.diff import diff
 from flowctl.state.store import Store, open_store
 from tests.cluster import PATIENCE, until
 from tests.stores import migrate

@@ -9,8 +9,8 @@ from contextlib import contextmanager
 
 from flowctl.broker.base import Broken, Broker, Delivery, Depth, Subscription
 from flowctl.errors import Unavailable
+from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId, RunId, new_id
-from flowctl.model.messages import Message, Outgoing
 
 PATIENCE = 90.0
 """Seconds after which a test gives up; nothing should take a hundredth of it."""

@@ -6,7 +6,7 @@ import uuid
 from types import SimpleNamespace
 from typing import Any
 
-from flowctl.services import library
+from flowctl.services.editing import library
 
 
 def load(name: str, version: int = 0) -> dict[str, Any]:

@@ -9,7 +9,7 @@ from contextlib import closing
 import psycopg2
 
 from flowctl import Flow, parallel
-from flowctl.state.account_payloads import PARTLY_VISIBLE
+from flowctl.state.db.account_payloads import PARTLY_VISIBLE
 from tests.stage import Stage
 
 MARKER = "4111-PRIVATE"

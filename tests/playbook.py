@@ -15,7 +15,7 @@ from typing import Any
 
 import msgspec
 
-from agentd.daemon_actions import (
+from agentd.machine.daemon_actions import (
     BuildEnvironment,
     Command,
     CutWorkerShort,
@@ -31,7 +31,7 @@ from agentd.daemon_actions import (
     StartWorker,
     WatchQueues,
 )
-from agentd.inputs import (
+from agentd.machine.inputs import (
     Adopted,
     AssignmentsRead,
     BuildFailure,
@@ -49,8 +49,8 @@ from agentd.inputs import (
     WorkerGone,
     WorkerReport,
 )
-from agentd.machine import Machine
-from flowctl.model.placement import Assignment
+from agentd.machine.machine import Machine
+from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import DeploymentStatus, Desired, WorkerStatus
 from tests.fleets import deployment, processor
 

@@ -19,9 +19,9 @@ from typing import Any, TypeVar
 
 from textual import events
 
-from flowctl.services import recipes
+from flowctl.config.settings import Settings, load
 from flowctl.services.control import Control, open_control
-from flowctl.settings import Settings, load
+from flowctl.services.networks import recipes
 from flowctl.tui.app import Cockpit, CockpitOptions
 from flowctl.tui.main_screen import MainScreen
 from tests.stores import NOON, migrate

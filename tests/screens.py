@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from flowctl.tui.view import View
+from flowctl.tui.core.view import View
 from flowctl.tui.views import VIEWS
 from tests import svg
 

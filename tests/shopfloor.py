@@ -8,13 +8,20 @@ from hashlib import blake2s
 from typing import Any
 
 from flowctl.broker.base import QueueSpec
-from flowctl.model.fleet import Resources
-from flowctl.model.flow import Argument, NetworkSpec, PlugSpec, ProcessorSpec, SocketSpec, Task
-from flowctl.model.journal import Entry
-from flowctl.model.messages import Failure
-from flowctl.model.placement import Create
-from flowctl.model.reports import Confirmation, Sample, WorkerBeat
-from flowctl.model.schedule import Schedule
+from flowctl.model.calls.messages import Failure
+from flowctl.model.cluster.fleet import Resources
+from flowctl.model.cluster.journal import Entry
+from flowctl.model.cluster.placement import Create
+from flowctl.model.cluster.reports import Confirmation, Sample, WorkerBeat
+from flowctl.model.networks.flow import (
+    Argument,
+    NetworkSpec,
+    PlugSpec,
+    ProcessorSpec,
+    SocketSpec,
+    Task,
+)
+from flowctl.model.networks.schedule import Schedule
 from flowctl.model.states import (
     AgentStatus,
     CallStatus,
@@ -23,8 +30,8 @@ from flowctl.model.states import (
     WorkerStatus,
 )
 from flowctl.planning.health import Health
-from flowctl.services import queues
 from flowctl.services.control import Control
+from flowctl.services.queues import queues
 from tests import stores
 
 GB = 2**30

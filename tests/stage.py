@@ -10,8 +10,8 @@ from typing import Any
 
 import psutil
 
-from flowctl.model.call_queries import CallFilter
-from flowctl.model.calls import Call
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Call
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus, WorkerStatus
 from flowctl.services.control import Control

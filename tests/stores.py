@@ -9,10 +9,13 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from flowctl.model.calls import Call
-from flowctl.model.commits import Finished
-from flowctl.model.fleet import Agent, Resources
-from flowctl.model.flow import (
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.cluster.fleet import Agent, Resources
+from flowctl.model.cluster.reports import AgentBeat
+from flowctl.model.ids import CallId, RunId
+from flowctl.model.networks.flow import (
     Network,
     NetworkSpec,
     PlugSpec,
@@ -21,11 +24,8 @@ from flowctl.model.flow import (
     Source,
     SourceKind,
 )
-from flowctl.model.ids import CallId, RunId
-from flowctl.model.messages import Message, Outgoing
-from flowctl.model.reports import AgentBeat
 from flowctl.model.states import AgentStatus, CallStatus
-from flowctl.recipe.diff import diff
+from flowctl.recipe.changes.diff import diff
 from flowctl.state.store import Store, open_store
 
 NOON = datetime(2026, 3, 29, 12, 0, 0, 123456, tzinfo=UTC)
@@ -33,7 +33,7 @@ NOON = datetime(2026, 3, 29, 12, 0, 0, 123456, tzinfo=UTC)
 
 def migrate(store: Store) -> None:
     """Migrate a new store; a new SQLite file is a copy of a migrated one, which is ten times faster."""
-    from flowctl.state.sqlite import SqliteDriver
+    from flowctl.state.backends.sqlite import SqliteDriver
 
     driver = store._database.driver
     if isinstance(driver, SqliteDriver) and not driver.path.exists():
@@ -54,9 +54,9 @@ def _migrated_file() -> bytes:
 
 def empty(store: Store) -> None:
     """Delete all rows, as if the store had just been migrated."""
-    from flowctl.state.drivers import Mode
+    from flowctl.state.db.drivers import Mode
+    from flowctl.state.db.tables import table_name
     from flowctl.state.schema import ALL
-    from flowctl.state.tables import table_name
 
     database = store._database
 

@@ -28,7 +28,7 @@ from importlib import import_module
 from pathlib import Path
 from typing import NoReturn
 
-from agentd import linux
+from agentd.system import linux
 from flowctl.__main__ import main
 
 ROOT = Path(__file__).parent.parent
@@ -242,7 +242,7 @@ def _build_commands() -> None:
 
 def _read_all_tables() -> None:
     """Read from a database: the first time, SQL is generated and types are analysed."""
-    from flowctl.model.call_queries import CallFilter
+    from flowctl.model.calls.call_queries import CallFilter
     from flowctl.state.store import open_store
     from tests import stores
 

@@ -11,9 +11,9 @@ from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
-from agentd.builds import BuildLog, run, tool_environment
+from agentd.provisioning.builds import BuildLog, run, tool_environment
 from flowctl.errors import BuildFailed
-from flowctl.model.container import Container
+from flowctl.model.networks.container import Container
 
 NAMES = ("podman", "docker")
 PREFIXES = ("CONTAINER_", "CONTAINERS_", "DOCKER_", "XDG_")

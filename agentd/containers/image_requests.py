@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from flowctl.errors import FlowError
-from flowctl.model.log_requests import Ask
+from flowctl.model.cluster.log_requests import Ask
 
 if TYPE_CHECKING:
     from flowctl.services.control import Control
@@ -31,7 +31,7 @@ class UnusedImages:
 
     def tell(self, control: Control) -> None:
         """Start the thread, and report what it has found."""
-        from flowctl.services import unused_images
+        from flowctl.services.maintenance import unused_images
 
         if self._thread is None:
             ordered = unused_images.ordered_age(control, self._ask.id)

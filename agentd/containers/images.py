@@ -18,7 +18,6 @@ from typing import NamedTuple
 import msgspec
 from msgspec import Struct
 
-from agentd.builds import BuildLog, build_lock, run
 from agentd.containers import interpreter
 from agentd.containers.engine import (
     engine_environment,
@@ -28,11 +27,12 @@ from agentd.containers.engine import (
     run_command,
     run_for_build,
 )
-from agentd.files import write_atomically
+from agentd.provisioning.builds import BuildLog, build_lock, run
+from agentd.system.files import write_atomically
 from flowctl import decoding
 from flowctl.clock import Clock
 from flowctl.errors import BuildFailed
-from flowctl.model.container import REGISTRY, Container, Pull, full_name
+from flowctl.model.networks.container import REGISTRY, Container, Pull, full_name
 
 FOLDER = "images"
 """The folder of the records in the cache."""

@@ -14,10 +14,10 @@ import subprocess
 import sys
 from pathlib import Path
 
-from agentd.builds import BuildLog, build_once, run
 from agentd.containers.engine import MOUNT
-from agentd.worker.launch import PROGRAM
-from agentd.worker.os_user import share_tree
+from agentd.execution.launch import PROGRAM
+from agentd.execution.os_user import share_tree
+from agentd.provisioning.builds import BuildLog, build_once, run
 from flowctl.clock import Clock
 
 FOLDER = "pythons"

@@ -19,12 +19,11 @@ from contextlib import suppress
 
 import msgspec
 
-from agentd import linux
 from agentd.containers.engine import MOUNT
 from agentd.containers.waiting import StartFailed, WaitingContainer, ready
-from agentd.worker.frames import Kind, pack
-from agentd.worker.launch import PROGRAM, START, TOKEN_VARIABLE, open_connections
-from agentd.worker.memory import children
+from agentd.execution.frames import Kind, pack
+from agentd.execution.launch import PROGRAM, START, TOKEN_VARIABLE, open_connections
+from agentd.system import linux
 
 log = logging.getLogger(__name__)
 
@@ -51,7 +50,7 @@ class ContainedExecutor:
         """Start the executor as soon as its container runs; a thread then calls `on_start`.
 
         `python` is the command of a mounted interpreter. The other arguments are those of
-        `agentd.worker.launch.spawn`.
+        `agentd.execution.launch.spawn`.
 
         Raises:
             OSError: there are no descriptors.
@@ -165,7 +164,7 @@ class ContainedExecutor:
         with self._lock:
             self._control = connection
             self._first_process = linux.pidfd_open(first) if first else -1
-            self.pid = next(iter(children(first)), 0)
+            self.pid = next(iter(linux.children(first)), 0)
         if self._is_ended:
             self.end()
 

@@ -13,14 +13,14 @@ from pathlib import Path
 
 from msgspec import structs
 
-from agentd.builds import BuildLog, build_once
 from agentd.containers.engine import MOUNT, engine_name, run_command, run_for_build
 from agentd.containers.images import Image, has_no_python
 from agentd.containers.interpreter import IN_IMAGE
+from agentd.provisioning.builds import BuildLog, build_once
 from flowctl.clock import Clock
 from flowctl.errors import BuildFailed
-from flowctl.model.container import Container
-from flowctl.recipe.requirements import local_package
+from flowctl.model.networks.container import Container
+from flowctl.recipe.syntax.requirements import local_package
 
 _INSTALL_SECONDS = 1200.0
 _PIP = """

@@ -18,12 +18,12 @@ from agentd.containers.engine import (
 )
 from agentd.containers.launch import ContainedExecutor
 from agentd.containers.waiting import FIRST_PROCESS, PreparedContainer, WaitingContainer
-from agentd.worker.identity import Identity
-from agentd.worker.launch import PROGRAM
-from agentd.worker.os_user import share_tree
+from agentd.execution.identity import Identity
+from agentd.execution.launch import PROGRAM
+from agentd.execution.os_user import share_tree
 from flowctl import portable
 from flowctl.errors import Refused
-from flowctl.model.flow import ProcessorSpec, SourceKind
+from flowctl.model.networks.flow import ProcessorSpec, SourceKind
 
 SCRATCH = "/tmp"
 """The folder in the container for the module of code from a recipe."""

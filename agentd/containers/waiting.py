@@ -21,9 +21,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import IO
 
-from agentd import linux
-from agentd.build_errors import reason_in
 from agentd.containers.engine import MOUNT, engine_environment
+from agentd.provisioning.build_errors import reason_in
+from agentd.system import linux
 
 log = logging.getLogger(__name__)
 

@@ -11,10 +11,10 @@ from pathlib import Path
 from agentd.local.local_queue import LocalQueue
 from agentd.local.processor_runner import load_runners
 from agentd.runtime.process import die_with
+from flowctl.config.settings import load
 from flowctl.errors import FlowError
 from flowctl.model.local_run import Ending, LocalRunOrder, read, write
 from flowctl.services.control import open_control
-from flowctl.settings import load
 
 INTERRUPTED = 130
 

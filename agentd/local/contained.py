@@ -8,16 +8,16 @@ from typing import Any
 
 from msgspec import structs
 
-from agentd.worker.active_call import ActiveCall
-from agentd.worker.executor_manager import ExecutorCallbacks, ExecutorManager
-from agentd.worker.executor_setup import make_executor, tasks_of
-from agentd.worker.identity import Identity
-from agentd.worker.routing import CallEnd
+from agentd.execution.identity import Identity
+from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.call.routing import CallEnd
+from agentd.worker.executors.executor_manager import ExecutorCallbacks, ExecutorManager
+from agentd.worker.executors.executor_setup import make_executor, tasks_of
 from flowctl.clock import Clock
 from flowctl.errors import Refused
-from flowctl.model.flow import Task
-from flowctl.model.placement import Assignment
-from flowctl.model.reservations import NOTHING
+from flowctl.model.cluster.placement import Assignment
+from flowctl.model.networks.flow import Task
+from flowctl.model.networks.reservations import NOTHING
 
 _PAUSE = 0.5
 """Maximum seconds between two looks at the timeout of a call."""

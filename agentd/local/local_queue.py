@@ -13,18 +13,18 @@ from itertools import count
 from math import inf
 
 from agentd.local.processor_runner import ProcessorRunner
-from agentd.worker.active_call import ActiveCall
-from agentd.worker.canvas_steps import bind, reject, settle
-from agentd.worker.joins import arrival, complete
-from agentd.worker.routing import running, skip
+from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.call.canvas_steps import bind, reject, settle
+from agentd.worker.call.joins import arrival, complete
+from agentd.worker.call.routing import running, skip
 from flowctl.broker.base import Delivery
 from flowctl.errors import Malformed
-from flowctl.formatting import plural
-from flowctl.model.commits import Finished
+from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.messages import Failure, Outgoing
 from flowctl.model.local_run import Ending, LocalRunOrder
-from flowctl.model.messages import Failure, Outgoing
-from flowctl.model.naming import dead_queue
+from flowctl.model.networks.naming import dead_queue
 from flowctl.services.control import Control
+from flowctl.text.formatting import plural
 
 BATCH = 64
 """Maximum calls in one commit."""

@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from agentd.worker.launch import clean_environment
+from agentd.execution.launch import clean_environment
 
 _TERMINAL = ("TERM", "COLORTERM", "PYTHON", "LINES", "COLUMNS")
 """Variables that a debugger may need; workers have no terminal."""

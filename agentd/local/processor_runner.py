@@ -16,33 +16,33 @@ from math import ceil, inf
 from typing import Any
 
 from agentd.environments import build
-from agentd.inputs import BuiltEnvironment
+from agentd.execution.frames import Frame, Kind
+from agentd.execution.identity import Identity
+from agentd.execution.variables import executor_variables
 from agentd.local.contained import ContainedCode
 from agentd.local.module_isolation import ModuleSwitcher, ProcessorContext, packages_of
+from agentd.machine.inputs import BuiltEnvironment
 from agentd.runtime import failures, main, values
 from agentd.runtime.console import Console, flush
 from agentd.runtime.functions import Python
 from agentd.runtime.interrupts import GRACE, CallCancelled, interrupts, timeout_error
 from agentd.runtime.programs import Command
 from agentd.runtime.wire import Wire
-from agentd.worker.active_call import ActiveCall
 from agentd.worker.assignment_watcher import arguments_of
-from agentd.worker.builtin_processors import BuiltinProcessors
-from agentd.worker.cancellations import Cancellations
-from agentd.worker.executor_setup import scratch_of, setup_of, tasks_of
-from agentd.worker.executors import call_head
-from agentd.worker.frames import Frame, Kind
-from agentd.worker.identity import Identity
-from agentd.worker.interruption import Interruption
-from agentd.worker.outcomes import handle_frame, take_output, timed_out
-from agentd.worker.routing import CallEnd
-from agentd.worker.triage import Triage
-from agentd.worker.variables import executor_variables
+from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.call.builtin_processors import BuiltinProcessors
+from agentd.worker.call.interruption import Interruption
+from agentd.worker.call.routing import CallEnd
+from agentd.worker.executors.executor_setup import scratch_of, setup_of, tasks_of
+from agentd.worker.executors.executors import call_head
+from agentd.worker.executors.outcomes import handle_frame, take_output, timed_out
+from agentd.worker.intake.cancellations import Cancellations
+from agentd.worker.intake.triage import Triage
 from flowctl.errors import Refused
-from flowctl.model.fleet import Deployment
-from flowctl.model.flow import Argument, Processor, SourceKind, Task
+from flowctl.model.cluster.fleet import Deployment
+from flowctl.model.cluster.placement import Assignment
 from flowctl.model.local_run import LocalRunOrder
-from flowctl.model.placement import Assignment
+from flowctl.model.networks.flow import Argument, Processor, SourceKind, Task
 from flowctl.model.states import DeploymentStatus, Desired
 from flowctl.services.control import Control, current_user
 

@@ -1,4 +1,4 @@
-"""The frames between an executor and its worker; `agentd/worker/frames.py` is the other end."""
+"""The frames between an executor and its worker; `agentd/execution/frames.py` is the other end."""
 
 from __future__ import annotations
 

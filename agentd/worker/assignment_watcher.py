@@ -14,20 +14,20 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from agentd.execution.identity import Identity
+from agentd.execution.worker_timeouts import current
+from agentd.host.hidden_gpus import hide_gpus
 from agentd.worker.backup_reports import BackupReporter
-from agentd.worker.hidden_gpus import hide_gpus
-from agentd.worker.identity import Identity
 from agentd.worker.provided_queues import provide
-from agentd.worker_timeouts import current
 from flowctl.broker.base import QueueSpec
 from flowctl.clock import host_offset
 from flowctl.errors import FlowError, Unavailable
-from flowctl.model.flow import Argument, Task
+from flowctl.model.cluster.placement import Assignment
+from flowctl.model.cluster.reports import Confirmation
 from flowctl.model.ids import alone
-from flowctl.model.placement import Assignment
-from flowctl.model.reports import Confirmation
-from flowctl.services import queues
+from flowctl.model.networks.flow import Argument, Task
 from flowctl.services.control import Control
+from flowctl.services.queues import queues
 
 log = logging.getLogger(__name__)
 
@@ -120,7 +120,7 @@ class AssignmentWatcher:
         try:
             self._prepare_once()
             self._renew()
-            self._confirm()  # before the first read of cancellations: see `flowctl.state.confirmations`
+            self._confirm()  # before the first read of cancellations: see `flowctl.state.calls.confirmations`
             self._follow()
             self._save_tasks()
         except Unavailable as error:

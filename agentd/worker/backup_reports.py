@@ -5,11 +5,11 @@ from __future__ import annotations
 import logging
 import os
 
-from agentd.worker.identity import Identity
+from agentd.execution.identity import Identity
 from flowctl.errors import BrokerUnavailable
-from flowctl.model.held_messages import HeldReport
-from flowctl.model.placement import Assignment
-from flowctl.model.reports import process_name
+from flowctl.model.calls.held_messages import HeldReport
+from flowctl.model.cluster.placement import Assignment
+from flowctl.model.cluster.reports import process_name
 from flowctl.services.control import Control
 
 log = logging.getLogger(__name__)

@@ -6,8 +6,8 @@ The delivery of the first step is acknowledged after the last eager one, so the 
 
 from __future__ import annotations
 
-from agentd.worker.active_call import ActiveCall
-from agentd.worker.executor_manager import ExecutorManager
+from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.executors.executor_manager import ExecutorManager
 
 MAX_MEAN = 0.05
 """Mean seconds of calls from which the time of the broker does not matter."""

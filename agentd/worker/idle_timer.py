@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from agentd.worker.status_report import is_paused
 from flowctl.clock import Clock
-from flowctl.model.placement import Assignment
+from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import DeploymentStatus
 
 FIRST_DELIVERY = 3.0

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import TypeVar
 
-from flowctl.turns import Turn
+from flowctl.process.turns import Turn
 
 T = TypeVar("T")
 Work = Callable[[], None]

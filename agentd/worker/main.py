@@ -11,14 +11,14 @@ import threading
 from collections.abc import Callable
 from contextlib import ExitStack
 
-from agentd.worker.identity import Identity, read_identity
+from agentd.execution.identity import Identity, read_identity
 from agentd.worker.shutdown import CUT_SIGNAL
 from agentd.worker.worker import Worker
+from flowctl.config.settings import Settings, load
 from flowctl.errors import FlowError
-from flowctl.hardening import hide, keep_capabilities
-from flowctl.log import set_up
+from flowctl.process.hardening import hide, keep_capabilities
+from flowctl.process.log import set_up
 from flowctl.services.control import Control, open_control
-from flowctl.settings import Settings, load
 
 _PR_SET_CHILD_SUBREAPER = 36
 _BROKEN_THREAD = 70

@@ -25,14 +25,15 @@ from importlib import import_module
 from pathlib import Path
 from typing import NoReturn
 
-from agentd.worker import spare, spare_executor
-from agentd.worker.fork_requests import MAX_REQUEST, READY, BeginRequest, ForkRequest
-from agentd.worker.identity import Identity, read_identity
+from agentd.execution.fork_requests import MAX_REQUEST, READY, BeginRequest, ForkRequest
+from agentd.execution.identity import Identity, read_identity
+from agentd.worker import spare
+from agentd.worker.executors import spare_executor
 from agentd.worker.main import run
 from flowctl import decoding
-from flowctl.hardening import hide
+from flowctl.config.settings import Settings, load
+from flowctl.process.hardening import hide
 from flowctl.services.control import Control, open_control
-from flowctl.settings import Settings, load
 
 _WORKER = (sys.executable, "-m", "agentd.worker")
 

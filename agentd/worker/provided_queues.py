@@ -6,9 +6,9 @@ from collections.abc import Sequence
 
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import BrokerUnavailable
-from flowctl.model.access import Role
-from flowctl.services import queues
+from flowctl.model.cluster.access import Role
 from flowctl.services.control import Control
+from flowctl.services.queues import queues
 
 
 def provide(control: Control, specs: Sequence[QueueSpec]) -> str:

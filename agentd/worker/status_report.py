@@ -9,11 +9,11 @@ from pathlib import Path
 
 import msgspec
 
-from agentd.files import write_atomically
-from agentd.inputs import WorkerReport
-from agentd.worker.pool import Pool
-from agentd.worker.status_file import notify_agent
-from flowctl.model.placement import Assignment
+from agentd.machine.inputs import WorkerReport
+from agentd.system.files import write_atomically
+from agentd.worker.call.status_file import notify_agent
+from agentd.worker.executors.pool import Pool
+from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import Desired, WorkerStatus
 
 log = logging.getLogger(__name__)

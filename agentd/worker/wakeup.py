@@ -9,7 +9,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-from flowctl import wakeup
+from flowctl.process import wakeup
 
 
 class Wakeup:

@@ -13,38 +13,38 @@ from functools import partial
 from math import inf
 from typing import Any
 
+from agentd.execution.identity import Identity
 from agentd.worker import eager_steps
-from agentd.worker.active_call import ActiveCall
 from agentd.worker.assignment_watcher import AssignmentWatcher, arguments_of
-from agentd.worker.batches import CommitterCallbacks, commit_of, unrun_commits
-from agentd.worker.builtin_processors import BuiltinProcessors
-from agentd.worker.cancellations import Cancellations
-from agentd.worker.canvas_steps import bind
-from agentd.worker.committer import Committer
-from agentd.worker.consumer import MAX_GATHERED, Consumer
-from agentd.worker.executor_manager import ExecutorCallbacks, ExecutorManager
-from agentd.worker.executor_setup import make_executor, needs_new_executors, tasks_of
-from agentd.worker.executors import Executor
-from agentd.worker.handover import Handover
-from agentd.worker.identity import Identity
+from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.call.builtin_processors import BuiltinProcessors
+from agentd.worker.call.canvas_steps import bind
+from agentd.worker.call.joins import is_gathered
+from agentd.worker.call.routing import CallEnd
+from agentd.worker.commit.batches import CommitterCallbacks, commit_of, unrun_commits
+from agentd.worker.commit.committer import Committer
+from agentd.worker.commit.long_calls import LongCalls
+from agentd.worker.executors.executor_manager import ExecutorCallbacks, ExecutorManager
+from agentd.worker.executors.executor_setup import make_executor, needs_new_executors, tasks_of
+from agentd.worker.executors.executors import Executor
+from agentd.worker.executors.loaded_files import LoadedCode
+from agentd.worker.executors.outcomes import cancelled
 from agentd.worker.idle_timer import IdleTimer
 from agentd.worker.inbox import Inbox
-from agentd.worker.joins import is_gathered
-from agentd.worker.loaded_files import LoadedCode
-from agentd.worker.long_calls import LongCalls
-from agentd.worker.outcomes import cancelled
-from agentd.worker.paused_schedules import end_if_paused
-from agentd.worker.rate import TokenBucket
-from agentd.worker.routing import CallEnd
+from agentd.worker.intake.cancellations import Cancellations
+from agentd.worker.intake.consumer import MAX_GATHERED, Consumer
+from agentd.worker.intake.handover import Handover
+from agentd.worker.intake.paused_schedules import end_if_paused
+from agentd.worker.intake.rate import TokenBucket
+from agentd.worker.intake.triage import Key, Triage, TriagedBatch, key_of
 from agentd.worker.shutdown import Shutdown
 from agentd.worker.status_report import StatusReporter, is_paused, snapshot
-from agentd.worker.triage import Key, Triage, TriagedBatch, key_of
 from agentd.worker.wakeup import Wakeup
 from flowctl.broker.base import Broken, Delivery
-from flowctl.model.canvas import BOUND
-from flowctl.model.flow import Task
-from flowctl.model.messages import Outgoing
-from flowctl.model.placement import Assignment
+from flowctl.model.calls.canvas import BOUND
+from flowctl.model.calls.messages import Outgoing
+from flowctl.model.cluster.placement import Assignment
+from flowctl.model.networks.flow import Task
 from flowctl.services.control import Control
 
 log = logging.getLogger(__name__)

@@ -9,9 +9,9 @@ from starlette.requests import Request
 
 from flowctl.client.session import ClientSession
 from flowctl.errors import Denied, NotFound, TimedOut, TooLarge
-from flowctl.model.access import Right, Token
+from flowctl.model.cluster.access import Right, Token
 from flowctl.model.ids import CallId, is_id
-from flowctl.services import tokens
+from flowctl.services.access import tokens
 
 
 @dataclass(frozen=True, slots=True)

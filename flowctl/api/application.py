@@ -25,11 +25,11 @@ from flowctl.api.metrics import Metrics
 from flowctl.api.problems import problem, response_of
 from flowctl.api.reading import Reading
 from flowctl.api.streams import Streams
-from flowctl.cli.exit_codes import DENIED, TIMEOUT
+from flowctl.cli.frame.exit_codes import DENIED, TIMEOUT
 from flowctl.client.session import ClientSession
 from flowctl.clock import within
 from flowctl.errors import FlowError
-from flowctl.services import sockets
+from flowctl.services.networks import sockets
 
 _log = logging.getLogger(__name__)
 _PAGE = Path(__file__).parent / "page" / "index.html"

@@ -17,16 +17,17 @@ from flowctl.api.problems import RejectedInput, response_of, result_address
 from flowctl.client.session import ClientSession
 from flowctl.clock import within
 from flowctl.errors import InvalidInput, NotFound, TimedOut, Unavailable
-from flowctl.model.access import Right, Token
-from flowctl.model.call_queries import CancelledCall
-from flowctl.model.calls import Answer
-from flowctl.model.flow import Socket
+from flowctl.model.calls.call_queries import CancelledCall
+from flowctl.model.calls.calls import Answer
+from flowctl.model.calls.messages import Payload
+from flowctl.model.cluster.access import Right, Token
 from flowctl.model.ids import CallId
-from flowctl.services import calls, cancellations, health, queued
-from flowctl.services.calls import Payload
-from flowctl.services.missing_calls import MissingCall
-from flowctl.services.replies import PendingCall
-from flowctl.services.results import RecordedCall
+from flowctl.model.networks.flow import Socket
+from flowctl.services.calls import calls, cancellations, queued
+from flowctl.services.calls.missing_calls import MissingCall
+from flowctl.services.calls.replies import PendingCall
+from flowctl.services.calls.results import RecordedCall
+from flowctl.services.cluster import health
 
 _WAIT = re.compile(r"(?:^|,)\s*wait\s*=\s*(\d+)", re.IGNORECASE)
 _ASYNC = re.compile(r"(?:^|,)\s*respond-async\s*(?:,|;|$)", re.IGNORECASE)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from flowctl.model.states import CallStatus
-from flowctl.views.kinds import KINDS
+from flowctl.render.basics.kinds import KINDS
 
 Schema = dict[str, Any]
 

@@ -13,12 +13,12 @@ from flowctl import decoding
 from flowctl.api.openapi import requires_body, takes_text
 from flowctl.api.problems import RejectedInput, UnsupportedType
 from flowctl.errors import InvalidInput, TooLarge
-from flowctl.model.flow import Socket
-from flowctl.model.joining import needs, takes
-from flowctl.recipe import input_checks
-from flowctl.recipe.json_schema import Violation
-from flowctl.services import calls
-from flowctl.services.calls import Payload
+from flowctl.model.calls.joining import needs, takes
+from flowctl.model.calls.messages import Payload
+from flowctl.model.networks.flow import Socket
+from flowctl.recipe.load import input_checks
+from flowctl.recipe.syntax.json_schema import Violation
+from flowctl.services.calls import calls
 
 _MAX_NAME = 250
 """Characters of the name of an argument: it travels in a header."""

@@ -14,7 +14,7 @@ from flowctl.api.access import token_of
 from flowctl.api.reading import scoped
 from flowctl.client.session import ClientSession
 from flowctl.clock import within
-from flowctl.services.cluster_metrics import ClusterMetrics
+from flowctl.services.monitoring.cluster_metrics import ClusterMetrics
 
 _FORMAT = "text/plain; version=0.0.4; charset=utf-8"
 _MAX_AGE = 2.0

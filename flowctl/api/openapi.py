@@ -18,8 +18,8 @@ from flowctl.api.fixed_operations import (
     problem,
 )
 from flowctl.api.references import as_components
-from flowctl.model.flow import Argument, Socket
-from flowctl.model.joining import needs, takes
+from flowctl.model.calls.joining import needs, takes
+from flowctl.model.networks.flow import Argument, Socket
 
 _TYPES: Mapping[str, Schema] = {
     "int": {"type": "integer"},

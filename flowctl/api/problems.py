@@ -7,7 +7,7 @@ from http import HTTPStatus
 from msgspec import json
 from starlette.responses import Response
 
-from flowctl.cli import exit_codes
+from flowctl.cli.frame import exit_codes
 from flowctl.errors import (
     CallFailed,
     FlowError,
@@ -17,7 +17,7 @@ from flowctl.errors import (
     RecipeError,
     TooLarge,
 )
-from flowctl.views.table import Document
+from flowctl.render.basics.table import Document
 
 _STATUSES = {
     exit_codes.FAILED: HTTPStatus.INTERNAL_SERVER_ERROR,

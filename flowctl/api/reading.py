@@ -11,19 +11,20 @@ from starlette.responses import Response
 
 from flowctl.api.access import call_id_of, check, token_of
 from flowctl.api.documents import json_response
-from flowctl.cli.parameters import moment
+from flowctl.cli.frame.parameters import moment
 from flowctl.client.session import ClientSession
 from flowctl.errors import InvalidInput, NotFound
-from flowctl.model.access import Right, Token
-from flowctl.model.call_queries import CallFilter
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.cluster.access import Right, Token
 from flowctl.model.states import CallStatus
 from flowctl.presenters import kinds
 from flowctl.presenters.selection import Selection
-from flowctl.services import logs, queues, remote_logs
+from flowctl.render.basics.kinds import kind_of
+from flowctl.render.basics.table import VERSION, Document, builtin, listing, single
+from flowctl.render.calls.call_tables import messages
 from flowctl.services.control import Control
-from flowctl.views.call_tables import messages
-from flowctl.views.kinds import kind_of
-from flowctl.views.table import VERSION, Document, builtin, listing, single
+from flowctl.services.logs import logs, remote_logs
+from flowctl.services.queues import queues
 
 MAX_ROWS = 1000
 ROWS = 100

@@ -10,13 +10,13 @@ from dataclasses import dataclass
 
 import uvicorn
 
-from flowctl import systemd
 from flowctl.api.access import Limits as Limits
 from flowctl.api.application import application
 from flowctl.api.streams import Streams
 from flowctl.client.session import ClientSession
+from flowctl.config.settings import Settings
 from flowctl.errors import Misconfigured
-from flowctl.settings import Settings
+from flowctl.process import systemd
 
 _THREADS = 32
 """Threads that wait for the database and the broker."""

@@ -14,10 +14,10 @@ from flowctl.api.access import Limits, token_of
 from flowctl.api.reading import scoped
 from flowctl.client.session import ClientSession
 from flowctl.errors import FlowError, Unavailable
-from flowctl.model.call_events import Mark, parse_mark
-from flowctl.model.event_documents import EventDocument
-from flowctl.services import stream
+from flowctl.model.calls.call_events import Mark, parse_mark
+from flowctl.model.cluster.event_documents import EventDocument
 from flowctl.services.control import Control
+from flowctl.services.monitoring import stream
 
 _PAUSE = 0.25
 _SIGN = 15.0

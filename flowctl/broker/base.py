@@ -14,8 +14,8 @@ from typing import Protocol
 from msgspec import Struct
 
 from flowctl.errors import BrokerDenied
-from flowctl.model.held_messages import HeldMessages
-from flowctl.model.messages import Message, Outgoing
+from flowctl.model.calls.held_messages import HeldMessages
+from flowctl.model.calls.messages import Message, Outgoing
 
 
 class QueueSpec(Struct, frozen=True, kw_only=True):

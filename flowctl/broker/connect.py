@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 from flowctl.broker.base import Broker
+from flowctl.config.passwords import Candidates
+from flowctl.config.settings import redact
 from flowctl.errors import Misconfigured
-from flowctl.passwords import Candidates
-from flowctl.settings import redact
 
 PATIENCE = 15.0
 """Default seconds that a request waits for a connection."""
@@ -55,7 +55,7 @@ def embedded_path(url: str) -> Path:
 
 def _open_embedded(url: str, name: str, patience: float) -> Broker:
     from flowctl.broker.embedded.broker import EmbeddedBroker
-    from flowctl.write_lock import check_sqlite
+    from flowctl.process.write_lock import check_sqlite
 
     check_sqlite()
     return EmbeddedBroker(embedded_path(url), name=name, patience=patience)

@@ -7,7 +7,7 @@ from typing import Any
 
 from flowctl.broker.base import Broker, Depth, QueuePosition
 from flowctl.errors import NotFound
-from flowctl.model.messages import Message
+from flowctl.model.calls.messages import Message
 
 
 class ScopedBroker:

@@ -17,8 +17,8 @@ import msgspec
 
 from flowctl import decoding
 from flowctl.errors import Malformed, TooLarge
+from flowctl.model.calls.messages import MOST_SENT, Gather, Message, Outgoing
 from flowctl.model.ids import CallId, RunId, new_id
-from flowctl.model.messages import MOST_SENT, Gather, Message, Outgoing
 
 T = TypeVar("T")
 MAX_BODY = MOST_SENT

@@ -10,10 +10,10 @@ from __future__ import annotations
 import msgspec
 
 from flowctl import decoding
-from flowctl.model.calls import Answer
-from flowctl.model.messages import Failure, Message, Outgoing
+from flowctl.model.calls.calls import Answer
+from flowctl.model.calls.messages import Failure, Message, Outgoing
+from flowctl.model.calls.timing import WorkerTimes
 from flowctl.model.states import CallStatus
-from flowctl.model.timing import WorkerTimes
 
 MAX_BODY = 64 * 1024
 """Maximum bytes of a result; for a larger one the reply only says that it is recorded."""

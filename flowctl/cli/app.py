@@ -12,12 +12,12 @@ import typer
 from typer._click.core import Command
 from typer._click.exceptions import ClickException, NoArgsIsHelpError
 
-from flowctl.cli import exit_codes
-from flowctl.cli.flags import Color, Flags, OutputFormat, asked_for_help, hoist
-from flowctl.cli.lazy import CommandPlace, LazyGroup
-from flowctl.cli.report import report_crash, report_error, report_usage
-from flowctl.cli.session import Session
-from flowctl.cli.streams import is_unwritable, mute, open_all, tell
+from flowctl.cli.frame import exit_codes
+from flowctl.cli.frame.flags import Color, Flags, OutputFormat, asked_for_help, hoist
+from flowctl.cli.frame.lazy import CommandPlace, LazyGroup
+from flowctl.cli.frame.report import report_crash, report_error, report_usage
+from flowctl.cli.frame.session import Session
+from flowctl.cli.frame.streams import is_unwritable, mute, open_all, tell
 from flowctl.errors import FlowError
 
 RECIPES = "Recipes"
@@ -28,182 +28,253 @@ OPERATE = "Administration"
 
 COMMANDS = {
     "run": CommandPlace(
-        "flowctl.cli.run", "Run a recipe locally, print its results and stop.", RECIPES
+        "flowctl.cli.commands.run", "Run a recipe locally, print its results and stop.", RECIPES
     ),
     "try": CommandPlace(
-        "flowctl.cli.trial", "Run a recipe locally and show what each call did.", RECIPES
+        "flowctl.cli.commands.trial", "Run a recipe locally and show what each call did.", RECIPES
     ),
     "plan": CommandPlace(
-        "flowctl.cli.recipe:plan_app", "Show what applying a recipe would change.", RECIPES
+        "flowctl.cli.commands.recipe:plan_app", "Show what applying a recipe would change.", RECIPES
     ),
     "apply": CommandPlace(
-        "flowctl.cli.recipe:apply_app", "Make networks match their recipes.", RECIPES
+        "flowctl.cli.commands.recipe:apply_app", "Make networks match their recipes.", RECIPES
     ),
     "diff": CommandPlace(
-        "flowctl.cli.recipe:diff_app", "Compare a recipe with the live network.", RECIPES
+        "flowctl.cli.commands.recipe:diff_app", "Compare a recipe with the live network.", RECIPES
     ),
     "export": CommandPlace(
-        "flowctl.cli.recipe:export_app", "Print the recipe of a network.", RECIPES
+        "flowctl.cli.commands.recipe:export_app", "Print the recipe of a network.", RECIPES
     ),
     "import": CommandPlace(
-        "flowctl.cli.import_recipe", "Convert a file of PYFI, the predecessor of flowctl.", RECIPES
+        "flowctl.cli.commands.import_recipe",
+        "Convert a file of PYFI, the predecessor of flowctl.",
+        RECIPES,
     ),
     "versions": CommandPlace(
-        "flowctl.cli.versions:versions_app", "List the versions of a network or processor.", RECIPES
+        "flowctl.cli.commands.versions:versions_app",
+        "List the versions of a network or processor.",
+        RECIPES,
     ),
     "restore": CommandPlace(
-        "flowctl.cli.versions:restore_app",
+        "flowctl.cli.commands.versions:restore_app",
         "Make an earlier version current again, or restore a backup.",
         RECIPES,
     ),
     "library": CommandPlace(
-        "flowctl.cli.library", "Save processors and insert them into networks.", RECIPES
+        "flowctl.cli.commands.library", "Save processors and insert them into networks.", RECIPES
     ),
     "explain": CommandPlace(
-        "flowctl.cli.explain", "Explain recipe keys, exit codes and object kinds.", RECIPES
+        "flowctl.cli.commands.explain", "Explain recipe keys, exit codes and object kinds.", RECIPES
     ),
-    "ls": CommandPlace("flowctl.cli.show:ls_app", "List objects of a kind.", INSPECT),
-    "show": CommandPlace("flowctl.cli.show:show_app", "Show the details of objects.", INSPECT),
+    "ls": CommandPlace("flowctl.cli.commands.show:ls_app", "List objects of a kind.", INSPECT),
+    "show": CommandPlace(
+        "flowctl.cli.commands.show:show_app", "Show the details of objects.", INSPECT
+    ),
     "get": CommandPlace(
-        "flowctl.cli.show:get_app", "List objects of a kind, or show one by name.", INSPECT, True
+        "flowctl.cli.commands.show:get_app",
+        "List objects of a kind, or show one by name.",
+        INSPECT,
+        True,
     ),
     "describe": CommandPlace(
-        "flowctl.cli.show:show_app", "Show the details of objects (alias of show).", INSPECT, True
+        "flowctl.cli.commands.show:show_app",
+        "Show the details of objects (alias of show).",
+        INSPECT,
+        True,
     ),
     "status": CommandPlace(
-        "flowctl.cli.health:status_app",
+        "flowctl.cli.commands.health:status_app",
         "Show an overview of the cluster and its problems.",
         INSPECT,
     ),
-    "ui": CommandPlace("flowctl.cli.ui", "Open the cockpit, the full-screen interface.", INSPECT),
-    "top": CommandPlace(
-        "flowctl.cli.top", "Show resource usage of hosts, processors and queues.", INSPECT
+    "ui": CommandPlace(
+        "flowctl.cli.commands.ui", "Open the cockpit, the full-screen interface.", INSPECT
     ),
-    "graph": CommandPlace("flowctl.cli.graph", "Draw a network as a graph.", INSPECT),
+    "top": CommandPlace(
+        "flowctl.cli.commands.top", "Show resource usage of hosts, processors and queues.", INSPECT
+    ),
+    "graph": CommandPlace("flowctl.cli.commands.graph", "Draw a network as a graph.", INSPECT),
     "tree": CommandPlace(
-        "flowctl.cli.tree", "Show networks, processors and workers as a tree.", INSPECT
+        "flowctl.cli.commands.tree", "Show networks, processors and workers as a tree.", INSPECT
     ),
     "alerts": CommandPlace(
-        "flowctl.cli.alerts", "List active alerts and manage the alert rules.", INSPECT
+        "flowctl.cli.commands.alerts", "List active alerts and manage the alert rules.", INSPECT
     ),
-    "why": CommandPlace("flowctl.cli.health:why_app", "Explain the state of a processor.", INSPECT),
-    "logs": CommandPlace("flowctl.cli.logs", "Show logs of daemons, workers and calls.", INSPECT),
-    "events": CommandPlace("flowctl.cli.events:events_app", "Show recent events.", INSPECT),
+    "why": CommandPlace(
+        "flowctl.cli.commands.health:why_app", "Explain the state of a processor.", INSPECT
+    ),
+    "logs": CommandPlace(
+        "flowctl.cli.commands.logs", "Show logs of daemons, workers and calls.", INSPECT
+    ),
+    "events": CommandPlace(
+        "flowctl.cli.commands.events:events_app", "Show recent events.", INSPECT
+    ),
     "listen": CommandPlace(
-        "flowctl.cli.events:listen_app", "Stream events as they happen.", INSPECT
+        "flowctl.cli.commands.events:listen_app", "Stream events as they happen.", INSPECT
     ),
-    "errors": CommandPlace("flowctl.cli.repeats", "List failed calls and retry them.", INSPECT),
+    "errors": CommandPlace(
+        "flowctl.cli.commands.repeats", "List failed calls and retry them.", INSPECT
+    ),
     "history": CommandPlace(
-        "flowctl.cli.history:history_app", "Show who changed what, and when.", INSPECT
+        "flowctl.cli.commands.history:history_app", "Show who changed what, and when.", INSPECT
     ),
     "trace": CommandPlace(
-        "flowctl.cli.calls:trace_app", "Show the calls of a run as a tree, with timings.", INSPECT
+        "flowctl.cli.commands.calls:trace_app",
+        "Show the calls of a run as a tree, with timings.",
+        INSPECT,
     ),
     "add": CommandPlace(
-        "flowctl.cli.add", "Add a processor, socket, plug, deployment or network.", CHANGE
+        "flowctl.cli.commands.add", "Add a processor, socket, plug, deployment or network.", CHANGE
     ),
     "update": CommandPlace(
-        "flowctl.cli.update", "Change a processor, socket, plug or task.", CHANGE
+        "flowctl.cli.commands.update", "Change a processor, socket, plug or task.", CHANGE
     ),
-    "edit": CommandPlace("flowctl.cli.edit", "Edit a live object in $EDITOR.", CHANGE),
-    "copy": CommandPlace("flowctl.cli.copies", "Copy a processor or a network.", CHANGE),
-    "rename": CommandPlace("flowctl.cli.rename", "Rename a processor or a network.", CHANGE),
-    "delete": CommandPlace("flowctl.cli.delete", "Delete objects.", CHANGE),
-    "start": CommandPlace("flowctl.cli.lifecycle:start_app", "Start processors.", CHANGE),
+    "edit": CommandPlace("flowctl.cli.commands.edit", "Edit a live object in $EDITOR.", CHANGE),
+    "copy": CommandPlace("flowctl.cli.commands.copies", "Copy a processor or a network.", CHANGE),
+    "rename": CommandPlace(
+        "flowctl.cli.commands.rename", "Rename a processor or a network.", CHANGE
+    ),
+    "delete": CommandPlace("flowctl.cli.commands.delete", "Delete objects.", CHANGE),
+    "start": CommandPlace("flowctl.cli.commands.lifecycle:start_app", "Start processors.", CHANGE),
     "stop": CommandPlace(
-        "flowctl.cli.lifecycle:stop_app",
+        "flowctl.cli.commands.lifecycle:stop_app",
         "Stop processors; their queues keep incoming messages.",
         CHANGE,
     ),
     "pause": CommandPlace(
-        "flowctl.cli.lifecycle:pause_app", "Pause processors; their workers keep running.", CHANGE
+        "flowctl.cli.commands.lifecycle:pause_app",
+        "Pause processors; their workers keep running.",
+        CHANGE,
     ),
-    "resume": CommandPlace("flowctl.cli.lifecycle:resume_app", "Resume paused processors.", CHANGE),
+    "resume": CommandPlace(
+        "flowctl.cli.commands.lifecycle:resume_app", "Resume paused processors.", CHANGE
+    ),
     "restart": CommandPlace(
-        "flowctl.cli.lifecycle:restart_app", "Restart the workers of processors.", CHANGE
+        "flowctl.cli.commands.lifecycle:restart_app", "Restart the workers of processors.", CHANGE
     ),
     "gate": CommandPlace(
-        "flowctl.cli.gates_and_data:gate_app", "Hold or release messages at gates.", CHANGE
+        "flowctl.cli.commands.gates_and_data:gate_app", "Hold or release messages at gates.", CHANGE
     ),
     "lock": CommandPlace(
-        "flowctl.cli.locks:lock_app",
+        "flowctl.cli.commands.locks:lock_app",
         "Lock processors or networks against changes by others.",
         CHANGE,
     ),
     "unlock": CommandPlace(
-        "flowctl.cli.locks:unlock_app", "Unlock processors or networks.", CHANGE
+        "flowctl.cli.commands.locks:unlock_app", "Unlock processors or networks.", CHANGE
     ),
-    "schedule": CommandPlace("flowctl.cli.schedules", "Manage the schedules of sockets.", CHANGE),
-    "task": CommandPlace("flowctl.cli.task", "Show and override the code of tasks.", CHANGE),
+    "schedule": CommandPlace(
+        "flowctl.cli.commands.schedules", "Manage the schedules of sockets.", CHANGE
+    ),
+    "task": CommandPlace(
+        "flowctl.cli.commands.task", "Show and override the code of tasks.", CHANGE
+    ),
     "scale": CommandPlace(
-        "flowctl.cli.lifecycle:scale_app", "Set the concurrency of processors.", CHANGE
+        "flowctl.cli.commands.lifecycle:scale_app", "Set the concurrency of processors.", CHANGE
     ),
     "kill": CommandPlace(
-        "flowctl.cli.lifecycle:kill_app", "Kill workers; their agents start replacements.", CHANGE
+        "flowctl.cli.commands.lifecycle:kill_app",
+        "Kill workers; their agents start replacements.",
+        CHANGE,
     ),
-    "undo": CommandPlace("flowctl.cli.history:undo_app", "Undo the latest change.", CHANGE),
-    "redo": CommandPlace("flowctl.cli.history:redo_app", "Redo the latest undone change.", CHANGE),
-    "agent": CommandPlace("flowctl.cli.agents", "Drain, resume, stop or remove agents.", CHANGE),
-    "call": CommandPlace("flowctl.cli.calls:call_app", "Call a socket and print its result.", DATA),
+    "undo": CommandPlace(
+        "flowctl.cli.commands.history:undo_app", "Undo the latest change.", CHANGE
+    ),
+    "redo": CommandPlace(
+        "flowctl.cli.commands.history:redo_app", "Redo the latest undone change.", CHANGE
+    ),
+    "agent": CommandPlace(
+        "flowctl.cli.commands.agents", "Drain, resume, stop or remove agents.", CHANGE
+    ),
+    "call": CommandPlace(
+        "flowctl.cli.commands.calls:call_app", "Call a socket and print its result.", DATA
+    ),
     "send": CommandPlace(
-        "flowctl.cli.calls:send_app", "Send data to a socket without waiting for the result.", DATA
+        "flowctl.cli.commands.calls:send_app",
+        "Send data to a socket without waiting for the result.",
+        DATA,
     ),
-    "replay": CommandPlace("flowctl.cli.repeats:replay_app", "Run calls again as new runs.", DATA),
-    "result": CommandPlace("flowctl.cli.calls:result_app", "Print the result of a call.", DATA),
-    "cancel": CommandPlace("flowctl.cli.cancel", "Cancel calls or whole runs.", DATA),
+    "replay": CommandPlace(
+        "flowctl.cli.commands.repeats:replay_app", "Run calls again as new runs.", DATA
+    ),
+    "result": CommandPlace(
+        "flowctl.cli.commands.calls:result_app", "Print the result of a call.", DATA
+    ),
+    "cancel": CommandPlace("flowctl.cli.commands.cancel", "Cancel calls or whole runs.", DATA),
     "data": CommandPlace(
-        "flowctl.cli.gates_and_data:data_app", "Send the values of data processors.", DATA
+        "flowctl.cli.commands.gates_and_data:data_app", "Send the values of data processors.", DATA
     ),
-    "queue": CommandPlace("flowctl.cli.queues", "Inspect queues and manage their messages.", DATA),
-    "wait": CommandPlace("flowctl.cli.wait", "Wait for a condition on an object.", DATA),
+    "queue": CommandPlace(
+        "flowctl.cli.commands.queues", "Inspect queues and manage their messages.", DATA
+    ),
+    "wait": CommandPlace("flowctl.cli.commands.wait", "Wait for a condition on an object.", DATA),
     "up": CommandPlace(
-        "flowctl.cli.cluster:up_app", "Start a scheduler and agents on this machine.", OPERATE
+        "flowctl.cli.commands.cluster:up_app",
+        "Start a scheduler and agents on this machine.",
+        OPERATE,
     ),
     "down": CommandPlace(
-        "flowctl.cli.cluster:down_app", "Stop the daemons started by `flowctl up`.", OPERATE
+        "flowctl.cli.commands.cluster:down_app",
+        "Stop the daemons started by `flowctl up`.",
+        OPERATE,
     ),
-    "doctor": CommandPlace("flowctl.cli.health:doctor_app", "Check this installation.", OPERATE),
+    "doctor": CommandPlace(
+        "flowctl.cli.commands.health:doctor_app", "Check this installation.", OPERATE
+    ),
     "report": CommandPlace(
-        "flowctl.cli.incident", "Write an incident report for a colleague or maintainer.", OPERATE
+        "flowctl.cli.commands.incident",
+        "Write an incident report for a colleague or maintainer.",
+        OPERATE,
     ),
     "backup": CommandPlace(
-        "flowctl.cli.backup", "Back up the database and the messages in queues.", OPERATE
+        "flowctl.cli.commands.backup", "Back up the database and the messages in queues.", OPERATE
     ),
     "db": CommandPlace(
-        "flowctl.cli.db", "Create, migrate, check, dump or drop the database.", OPERATE
+        "flowctl.cli.commands.db", "Create, migrate, check, dump or drop the database.", OPERATE
     ),
-    "gc": CommandPlace("flowctl.cli.retention", "Remove expired records.", OPERATE),
-    "config": CommandPlace("flowctl.cli.config", "Show the settings and their sources.", OPERATE),
+    "gc": CommandPlace("flowctl.cli.commands.retention", "Remove expired records.", OPERATE),
+    "config": CommandPlace(
+        "flowctl.cli.commands.config", "Show the settings and their sources.", OPERATE
+    ),
     "context": CommandPlace(
-        "flowctl.cli.contexts", "Manage contexts, which name clusters.", OPERATE
+        "flowctl.cli.commands.contexts", "Manage contexts, which name clusters.", OPERATE
     ),
     "host": CommandPlace(
-        "flowctl.cli.host", "Install and upgrade flowctl on other hosts over SSH.", OPERATE
+        "flowctl.cli.commands.host", "Install and upgrade flowctl on other hosts over SSH.", OPERATE
     ),
     "resident": CommandPlace(
-        "flowctl.cli.resident", "Run the internal commands of `flowctl host`.", OPERATE, True
+        "flowctl.cli.commands.resident",
+        "Run the internal commands of `flowctl host`.",
+        OPERATE,
+        True,
     ),
-    "serve": CommandPlace("flowctl.cli.serve", "Serve the HTTP API.", OPERATE),
+    "serve": CommandPlace("flowctl.cli.commands.serve", "Serve the HTTP API.", OPERATE),
     "secret": CommandPlace(
-        "flowctl.cli.secret", "Manage the secrets that functions receive.", OPERATE
+        "flowctl.cli.commands.secret", "Manage the secrets that functions receive.", OPERATE
     ),
-    "token": CommandPlace("flowctl.cli.tokens", "Manage the tokens of the HTTP API.", OPERATE),
+    "token": CommandPlace(
+        "flowctl.cli.commands.tokens", "Manage the tokens of the HTTP API.", OPERATE
+    ),
     "user": CommandPlace(
-        "flowctl.cli.users", "Manage the accounts of people and daemons.", OPERATE
+        "flowctl.cli.commands.users", "Manage the accounts of people and daemons.", OPERATE
     ),
     "whoami": CommandPlace(
-        "flowctl.cli.users:whoami_app", "Show your account, its rights and the context.", OPERATE
+        "flowctl.cli.commands.users:whoami_app",
+        "Show your account, its rights and the context.",
+        OPERATE,
     ),
     "service": CommandPlace(
-        "flowctl.cli.service", "Manage the daemons as systemd services.", OPERATE
+        "flowctl.cli.commands.service", "Manage the daemons as systemd services.", OPERATE
     ),
     "info": CommandPlace(
-        "flowctl.cli.config:info_app", "Show the paths and addresses in use.", OPERATE
+        "flowctl.cli.commands.config:info_app", "Show the paths and addresses in use.", OPERATE
     ),
     "completion": CommandPlace(
-        "flowctl.cli.completion", "Print a shell completion script.", OPERATE
+        "flowctl.cli.frame.completion", "Print a shell completion script.", OPERATE
     ),
-    "version": CommandPlace("flowctl.cli.config:version_app", "Print the version.", OPERATE),
+    "version": CommandPlace(
+        "flowctl.cli.commands.config:version_app", "Print the version.", OPERATE
+    ),
 }
 """Every command, with its module and its line in `flowctl --help`."""
 
@@ -225,7 +296,7 @@ app = typer.Typer(
 
 
 def _contexts(incomplete: str) -> list[str]:
-    from flowctl.cli.completion import complete_context
+    from flowctl.cli.frame.completion import complete_context
 
     return complete_context(incomplete)
 

@@ -15,13 +15,15 @@ from flowctl.client.patterns import Pattern
 from flowctl.client.session import ClientSession
 from flowctl.client.sockets import Processor, Socket
 from flowctl.clock import within
+from flowctl.config.settings import load
 from flowctl.errors import InvalidInput
-from flowctl.model.flow import NetworkSpec
 from flowctl.model.ids import CallId
-from flowctl.services import applying, canvases, health, processors, recipes, sockets
-from flowctl.services.recipes import Recipe
-from flowctl.services.results import RecordedCall
-from flowctl.settings import load
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.services.calls import canvases
+from flowctl.services.calls.results import RecordedCall
+from flowctl.services.cluster import health, processors
+from flowctl.services.networks import applying, recipes, sockets
+from flowctl.services.networks.recipes import Recipe
 
 
 class Flow:
@@ -222,7 +224,7 @@ def _read(recipe: str | PathLike[str] | NetworkSpec | type) -> list[Recipe]:
     if isinstance(recipe, NetworkSpec):
         return [recipes.from_spec(recipe)]
     if isinstance(recipe, type):
-        from flowctl.services import python_flows
+        from flowctl.services.networks import python_flows
 
         return [python_flows.recipe(recipe)]
     return recipes.read(str(recipe))

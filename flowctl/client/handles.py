@@ -16,12 +16,12 @@ from flowctl.client.session import ClientSession
 from flowctl.client.values import value_of
 from flowctl.clock import within
 from flowctl.errors import NotFound, Refused, TimedOut, Unavailable
-from flowctl.model.calls import Answer, Call
-from flowctl.model.flow import Socket as Record
+from flowctl.model.calls.calls import Answer, Call
+from flowctl.model.networks.flow import Socket as Record
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.services import calls, cancellations
-from flowctl.services.replies import PendingCall
-from flowctl.views.traces import trace_text
+from flowctl.render.calls.traces import trace_text
+from flowctl.services.calls import calls, cancellations
+from flowctl.services.calls.replies import PendingCall
 
 QUEUED = "queued"
 """The status of a call that no worker has received yet."""

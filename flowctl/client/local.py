@@ -7,13 +7,15 @@ from dataclasses import dataclass
 from typing import Any
 
 from flowctl.client.values import payload, value_of
+from flowctl.config.settings import load
 from flowctl.errors import CallFailed
-from flowctl.model.calls import Call
-from flowctl.services import calls, embedded_recipes, local, run_recipe
+from flowctl.model.calls.calls import Call
+from flowctl.model.local_run import SocketInputs
+from flowctl.services.calls import calls
 from flowctl.services.control import open_control
-from flowctl.services.recipes import Recipe
-from flowctl.services.run_recipe import SocketInputs
-from flowctl.settings import load
+from flowctl.services.local import local, run_recipe
+from flowctl.services.networks import embedded_recipes
+from flowctl.services.networks.recipes import Recipe
 
 
 @dataclass(frozen=True, slots=True)

@@ -27,7 +27,7 @@ from flowctl.client.streams import AHEAD, aresults, handles, results
 from flowctl.client.values import payload
 from flowctl.clock import within
 from flowctl.errors import InvalidInput
-from flowctl.model.canvas import Funnel, Node, Parallel, Pipeline, Segment, Step
+from flowctl.model.calls.canvas import Funnel, Node, Parallel, Pipeline, Segment, Step
 
 if TYPE_CHECKING:
     from flowctl.client.session import ClientSession

@@ -5,13 +5,15 @@ from __future__ import annotations
 from contextlib import ExitStack
 from typing import NamedTuple
 
+from flowctl.config.settings import Settings
 from flowctl.errors import Refused
 from flowctl.forking import Lock, ProcessBound
-from flowctl.model.flow import Socket
-from flowctl.services import calls, database, sockets
+from flowctl.model.networks.flow import Socket
+from flowctl.services.calls import calls
+from flowctl.services.calls.replies import Requester
 from flowctl.services.control import Control, open_control
-from flowctl.services.replies import Requester
-from flowctl.settings import Settings
+from flowctl.services.maintenance import database
+from flowctl.services.networks import sockets
 
 FRESH = 1.0
 """Seconds for which a socket is cached."""

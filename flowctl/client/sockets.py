@@ -16,12 +16,13 @@ from flowctl.client.streams import handles
 from flowctl.client.values import payload
 from flowctl.clock import within
 from flowctl.errors import InvalidInput
-from flowctl.model.embedding import EntrySocket
-from flowctl.model.flow import Socket as Record
+from flowctl.model.calls.messages import Payload
 from flowctl.model.ids import CallId
-from flowctl.services import calls, sockets
-from flowctl.services.calls import Payload
-from flowctl.services.replies import pending_of
+from flowctl.model.networks.embedding import EntrySocket
+from flowctl.model.networks.flow import Socket as Record
+from flowctl.services.calls import calls
+from flowctl.services.calls.replies import pending_of
+from flowctl.services.networks import sockets
 
 
 class Socket(PatternPart):
@@ -159,7 +160,7 @@ class Socket(PatternPart):
             InvalidInput: the socket has no schedule, or the range is invalid or too long.
             Refused: another user locked the processor.
         """
-        from flowctl.services import backfills
+        from flowctl.services.calls import backfills
 
         address = self._session.address(self._name)
         return backfills.request(self._session.control, address, str(start), str(end)).due

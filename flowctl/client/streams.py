@@ -13,7 +13,7 @@ from flowctl.client.session import ClientSession
 from flowctl.clock import within
 from flowctl.errors import CallFailed, InvalidInput
 from flowctl.model.ids import CallId
-from flowctl.services.outcomes import outcomes
+from flowctl.services.calls.outcomes import outcomes
 
 AHEAD = 500
 """Default number of calls that `map` has in progress."""

@@ -10,8 +10,9 @@ import json
 from typing import Any
 
 from flowctl.errors import InvalidInput, Malformed
-from flowctl.services import json_text
-from flowctl.services.calls import BYTES, JSON, Payload
+from flowctl.model.calls.messages import Payload
+from flowctl.services.calls import json_text
+from flowctl.services.calls.calls import BYTES, JSON
 
 _REMEDY = "send JSON values or bytes"
 _encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode

@@ -14,7 +14,7 @@ from types import MappingProxyType
 
 from msgspec import Struct
 
-from flowctl.model.flow import Plug, PlugKind, Topology
+from flowctl.model.networks.flow import Plug, PlugKind, Topology
 
 CALLS = " calls "
 """Separator between canvas and step in the name of an edge."""

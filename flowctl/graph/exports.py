@@ -7,10 +7,10 @@ from typing import Any
 
 from msgspec import structs
 
-from flowctl.formatting import printable
 from flowctl.graph.bottleneck import drains_in, fills_in
 from flowctl.graph.build import Edge, Graph, Vertex
 from flowctl.graph.live import Overlay
+from flowctl.text.formatting import printable
 
 
 def dot(graph: Graph) -> str:

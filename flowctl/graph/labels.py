@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-from flowctl.formatting import duration
 from flowctl.graph.bottleneck import drains_in, fills_in
 from flowctl.graph.build import Edge, Graph, Vertex
 from flowctl.graph.live import Overlay, PlugLive, ProcessorLive
 from flowctl.model.summaries import Trend
+from flowctl.text.formatting import duration
 
 
 class Level(StrEnum):

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from html import escape
 
-from flowctl.formatting import printable
 from flowctl.graph.build import Edge
 from flowctl.graph.frames import Frame
 from flowctl.graph.layout import Box, Orient, Point, Wire
 from flowctl.graph.live import Overlay
 from flowctl.graph.picture import Drawing, texts
 from flowctl.graph.renderer import TextSlot
+from flowctl.text.formatting import printable
 
 CELL, LINE = 8, 18
 """Pixels of a cell: its width and its height."""

@@ -8,10 +8,17 @@ import msgspec
 from msgspec import Struct
 
 from flowctl import decoding
-from flowctl.model.messages import Outgoing
+from flowctl.model.calls.messages import Outgoing, Payload
 from flowctl.model.summaries import CallRecords
 
 T = TypeVar("T")
+
+
+class SocketInputs(Struct, frozen=True, kw_only=True):
+    """The initial inputs of one socket."""
+
+    socket: str
+    payloads: tuple[Payload, ...]
 
 
 class LocalRunOrder(Struct, frozen=True, kw_only=True):

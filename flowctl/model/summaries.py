@@ -10,15 +10,15 @@ from typing import Any
 
 from msgspec import Struct
 
-from flowctl.formatting import clock_time
-from flowctl.model.calls import Call, Event, Result
-from flowctl.model.fleet import Agent, Lease
-from flowctl.model.flow import Processor
-from flowctl.model.inputs import Input
-from flowctl.model.locks import Lock
-from flowctl.model.reservations import Offer
-from flowctl.model.schedule import Schedule
+from flowctl.model.calls.calls import Call, Event, Result
+from flowctl.model.calls.inputs import Input
+from flowctl.model.cluster.fleet import Agent, Lease
+from flowctl.model.networks.flow import Processor
+from flowctl.model.networks.locks import Lock
+from flowctl.model.networks.reservations import Offer
+from flowctl.model.networks.schedule import Schedule
 from flowctl.model.states import ProcessorStatus
+from flowctl.text.formatting import clock_time
 
 Values = Sequence[float | None]
 """A time series; None is a missing measurement."""

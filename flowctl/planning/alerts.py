@@ -12,7 +12,7 @@ from fnmatch import fnmatchcase
 
 from msgspec import Struct
 
-from flowctl.model.alerts import Rule
+from flowctl.model.cluster.alerts import Rule
 
 Subject = tuple[str, str, str, str]
 """Kind, network, name and metric."""

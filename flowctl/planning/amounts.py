@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from flowctl.model.fleet import Agent
-from flowctl.model.reservations import Reservation
+from flowctl.model.cluster.fleet import Agent
+from flowctl.model.networks.reservations import Reservation
 
 
 class Amounts(Struct):

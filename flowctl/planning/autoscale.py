@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from flowctl.model.limits import Scale
+from flowctl.model.networks.limits import Scale
 from flowctl.planning.desired_concurrency import bounded
 
 

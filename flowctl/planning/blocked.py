@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import datetime
 
-from flowctl.model.fleet import Agent, Deployment
-from flowctl.model.flow import Processor
+from flowctl.model.cluster.fleet import Agent, Deployment
+from flowctl.model.networks.flow import Processor
 from flowctl.model.states import GONE, AgentStatus, Desired, ProcessorStatus
 from flowctl.planning.desired_concurrency import is_eligible, target_concurrency
 

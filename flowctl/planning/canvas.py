@@ -13,7 +13,7 @@ from dataclasses import dataclass
 import msgspec
 
 from flowctl import decoding
-from flowctl.model.canvas import (
+from flowctl.model.calls.canvas import (
     BOUND,
     Funnel,
     Node,
@@ -24,7 +24,7 @@ from flowctl.model.canvas import (
     Step,
     name_of,
 )
-from flowctl.model.messages import Failure
+from flowctl.model.calls.messages import Failure
 
 JSON = "application/json"
 _EMPTY = b"[]"

@@ -9,8 +9,8 @@ from datetime import datetime, timedelta
 
 from msgspec import json, structs
 
-from flowctl.model.calls import Answer, Call
-from flowctl.model.canvas import (
+from flowctl.model.calls.calls import Answer, Call
+from flowctl.model.calls.canvas import (
     FAILURE,
     Canvas,
     Path,
@@ -19,8 +19,8 @@ from flowctl.model.canvas import (
     path_text,
     place_id,
 )
+from flowctl.model.calls.messages import MOST_SENT, Failure, Message, Outgoing
 from flowctl.model.ids import CallId, RunId, child_call_id, derived_id
-from flowctl.model.messages import MOST_SENT, Failure, Message, Outgoing
 from flowctl.model.states import CallStatus
 from flowctl.planning.canvas import (
     Arrive,

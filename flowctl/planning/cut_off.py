@@ -6,8 +6,8 @@ from collections.abc import Set
 
 from msgspec.structs import replace
 
-from flowctl.model.fleet import Agent
-from flowctl.model.placement import Fleet
+from flowctl.model.cluster.fleet import Agent
+from flowctl.model.cluster.placement import Fleet
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
 from flowctl.planning.placement import Plan, plan
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from flowctl.model.fleet import Agent
-from flowctl.model.flow import Processor, ProcessorSpec
-from flowctl.model.limits import Scale
+from flowctl.model.cluster.fleet import Agent
+from flowctl.model.networks.flow import Processor, ProcessorSpec
+from flowctl.model.networks.limits import Scale
 from flowctl.model.states import HALTED
 
 

@@ -11,9 +11,9 @@ from collections.abc import Iterable, Mapping
 from operator import itemgetter
 from typing import NamedTuple
 
-from flowctl.model.fleet import Agent, Deployment
-from flowctl.model.flow import ProcessorSpec
-from flowctl.model.reservations import NOTHING, Reservation
+from flowctl.model.cluster.fleet import Agent, Deployment
+from flowctl.model.networks.flow import ProcessorSpec
+from flowctl.model.networks.reservations import NOTHING, Reservation
 from flowctl.model.states import GONE, HALTED, AgentStatus, Desired
 from flowctl.planning.amounts import Amounts
 from flowctl.planning.desired_concurrency import is_eligible

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
-from flowctl.model.fleet import Deployment, Worker
-from flowctl.model.flow import Processor
+from flowctl.model.cluster.fleet import Deployment, Worker
+from flowctl.model.networks.flow import Processor
 from flowctl.model.states import (
     HALTED,
     SERVING,

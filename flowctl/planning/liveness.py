@@ -11,7 +11,7 @@ from datetime import datetime
 
 from msgspec import Struct
 
-from flowctl.model.fleet import Agent
+from flowctl.model.cluster.fleet import Agent
 from flowctl.model.states import AgentStatus
 
 _MONITORED = frozenset({AgentStatus.STARTING, AgentStatus.RUNNING, AgentStatus.DRAINING})

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from flowctl.model.reports import Fire
-from flowctl.model.schedule import Overlap
+from flowctl.model.cluster.reports import Fire
+from flowctl.model.networks.schedule import Overlap
 from flowctl.planning.schedule import AT_ONCE
 
 

@@ -13,10 +13,10 @@ from itertools import product
 
 from msgspec import Struct
 
-from flowctl.model.fleet import Agent, Deployment
-from flowctl.model.flow import Processor
-from flowctl.model.placement import Create, Fleet, PlacementStep, Resize, Retire
-from flowctl.model.reservations import NOTHING, Reservation
+from flowctl.model.cluster.fleet import Agent, Deployment
+from flowctl.model.cluster.placement import Create, Fleet, PlacementStep, Resize, Retire
+from flowctl.model.networks.flow import Processor
+from flowctl.model.networks.reservations import NOTHING, Reservation
 from flowctl.model.states import SERVING, AgentStatus, Desired
 from flowctl.planning.amounts import Amounts
 from flowctl.planning.desired_concurrency import is_eligible, target_concurrency

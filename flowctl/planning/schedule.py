@@ -15,8 +15,8 @@ from cronsim import CronSim, CronSimError
 from msgspec import Struct
 
 from flowctl.errors import InvalidInput
-from flowctl.model.cron import standard_cron
-from flowctl.model.schedule import Catchup, Schedule
+from flowctl.model.networks.cron import standard_cron
+from flowctl.model.networks.schedule import Catchup, Schedule
 
 TOLERANCE = timedelta(seconds=30)
 """A due time is not missed within this time, which covers a change of leaders."""

@@ -6,14 +6,14 @@ from collections.abc import Iterable, Sequence
 
 from msgspec import structs
 
-from flowctl.formatting import first_of, plural, size
-from flowctl.model.container import Container
-from flowctl.model.fleet import Agent
-from flowctl.model.flow import ProcessorSpec
-from flowctl.model.reservations import Reservation
+from flowctl.model.cluster.fleet import Agent
+from flowctl.model.networks.container import Container
+from flowctl.model.networks.flow import ProcessorSpec
+from flowctl.model.networks.reservations import Reservation
 from flowctl.model.states import AgentStatus
 from flowctl.planning.amounts import Amounts
 from flowctl.planning.free_capacity import FreeCapacity, is_draining
+from flowctl.text.formatting import first_of, plural, size
 
 
 def why_unplaced(

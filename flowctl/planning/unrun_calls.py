@@ -10,13 +10,12 @@ from datetime import datetime
 
 from msgspec import Struct, json, structs
 
-from flowctl.model.calls import Call, Event
-from flowctl.model.commits import Finished
-from flowctl.model.flow import Plug, Track
-from flowctl.model.inputs import StoredInput, keep
-from flowctl.model.joining import Arrival, Slot
-from flowctl.model.messages import BROKER_REASONS, REMOVED, Failure, Gather, Message, Outgoing
-from flowctl.model.plug_messages import (
+from flowctl.model.calls.calls import Call, Event
+from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.inputs import StoredInput, keep
+from flowctl.model.calls.joining import Arrival, Slot
+from flowctl.model.calls.messages import BROKER_REASONS, REMOVED, Failure, Gather, Message, Outgoing
+from flowctl.model.calls.plug_messages import (
     ABSENT,
     SKIPPED,
     absences,
@@ -26,6 +25,7 @@ from flowctl.model.plug_messages import (
     gather_key,
     substitute,
 )
+from flowctl.model.networks.flow import Plug, Track
 from flowctl.model.states import TERMINAL, CallStatus
 
 

@@ -6,8 +6,9 @@ from contextlib import suppress
 
 from flowctl.errors import InvalidInput
 from flowctl.presenters.selection import Selection
-from flowctl.services import fleet, processors, sockets
+from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
+from flowctl.services.networks import sockets
 from flowctl.services.object_names import refuse_unknown
 
 _EVERYWHERE = frozenset({"network", "node", "agent", "scheduler", "change"})
@@ -25,7 +26,7 @@ def check(control: Control, kind: str, which: Selection) -> None:
     if which.agent:
         fleet.agent(control, which.agent)
     if which.calls.run_id:
-        from flowctl.services import calls  # slow to import
+        from flowctl.services.calls import calls  # slow to import
 
         calls.run(control, which.calls.run_id)
     with suppress(InvalidInput):  # several networks have one of this name

@@ -5,29 +5,25 @@ A page imports what only it needs, since a listing spends most of its time on im
 
 from __future__ import annotations
 
-from flowctl.model.embedding import with_totals
-from flowctl.model.naming import dead_queue
+from flowctl.model.networks.embedding import with_totals
+from flowctl.model.networks.naming import dead_queue
 from flowctl.presenters.selection import Page, Selection
-from flowctl.services import (
-    locks,
-    plugs,
-    processors,
-    sockets,
-)
+from flowctl.render.basics.table import Sheet, Table
+from flowctl.render.networks import flow_tables as flow_views
+from flowctl.services.cluster import locks, processors
 from flowctl.services.control import Control
-from flowctl.views import flow_tables as flow_views
-from flowctl.views.table import Sheet, Table
+from flowctl.services.networks import plugs, sockets
 
 
 def _networks(control: Control, _which: Selection) -> Table:
-    from flowctl.services import networks
+    from flowctl.services.networks import networks
 
     found = locks.with_locks(control, networks.listed(control))
     return flow_views.networks(found, control.clock.now())
 
 
 def _network(control: Control, name: str) -> Sheet:
-    from flowctl.services import networks
+    from flowctl.services.networks import networks
 
     return flow_views.network_sheet(networks.topology(control, name), control.clock.now())
 
@@ -38,9 +34,11 @@ def _processors(control: Control, which: Selection) -> Table:
 
 
 def _processor(control: Control, name: str) -> Sheet:
-    from flowctl.services import events, fleet, library
-    from flowctl.views import call_tables as traffic_views
-    from flowctl.views import fleet as fleet_views
+    from flowctl.render.calls import call_tables as traffic_views
+    from flowctl.render.cluster import fleet as fleet_views
+    from flowctl.services.cluster import fleet
+    from flowctl.services.editing import library
+    from flowctl.services.monitoring import events
 
     now = control.clock.now()
     found = locks.with_locks(control, [processors.find(control, name)])[0]
@@ -66,8 +64,8 @@ def _sockets(control: Control, which: Selection) -> Table:
 
 
 def _socket(control: Control, name: str) -> Sheet:
-    from flowctl.services import joins
-    from flowctl.views import joins as join_views
+    from flowctl.render.calls import joins as join_views
+    from flowctl.services.calls import joins
 
     found = sockets.find(control, name)
     all_plugs = control.store.flows.plugs(found.network)
@@ -79,8 +77,8 @@ def _socket(control: Control, name: str) -> Sheet:
 
 def _levels(control: Control, network: str, *wanted: str) -> Table:
     # Only who shows one object pays for what measures pictures.
-    from flowctl.services import queue_rates
-    from flowctl.views import queue_rates as level_views
+    from flowctl.render.cluster import queue_rates as level_views
+    from flowctl.services.monitoring import queue_rates
 
     found = queue_rates.listed(control, network)
     mine = [level for level in found if level.name in wanted]
@@ -88,16 +86,16 @@ def _levels(control: Control, network: str, *wanted: str) -> Table:
 
 
 def _joins(control: Control, which: Selection) -> Table:
-    from flowctl.services import joins
-    from flowctl.views import joins as join_views
+    from flowctl.render.calls import joins as join_views
+    from flowctl.services.calls import joins
 
     found = joins.listed(control, which.network, which.processor)
     return join_views.joins(found, control.clock.now())
 
 
 def _join(control: Control, name: str) -> Sheet:
-    from flowctl.services import joins
-    from flowctl.views import joins as join_views
+    from flowctl.render.calls import joins as join_views
+    from flowctl.services.calls import joins
 
     row, values = joins.find(control, name)
     return join_views.join_sheet(row, values, control.clock.now())
@@ -113,8 +111,8 @@ def _task(control: Control, name: str) -> Sheet:
 
 
 def _schedules(control: Control, which: Selection) -> Table:
-    from flowctl.services import schedules
-    from flowctl.views import schedules as schedule_views
+    from flowctl.render.networks import schedules as schedule_views
+    from flowctl.services.calls import schedules
 
     return schedule_views.schedules(schedules.listed(control, which.network), control.clock.now())
 

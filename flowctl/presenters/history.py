@@ -6,13 +6,15 @@ from collections.abc import Iterator
 
 from flowctl.errors import NotFound
 from flowctl.presenters.selection import Page, Selection
-from flowctl.services import alerts, change_log, versions
+from flowctl.render.basics.table import Sheet, Table, tables
+from flowctl.render.cluster import alerts as alert_views
+from flowctl.render.networks import flow_tables as flow_views
+from flowctl.render.networks import history as history_views
+from flowctl.render.networks import versions as version_views
+from flowctl.services import change_log
 from flowctl.services.control import Control
-from flowctl.views import alerts as alert_views
-from flowctl.views import flow_tables as flow_views
-from flowctl.views import history as history_views
-from flowctl.views import versions as version_views
-from flowctl.views.table import Sheet, Table, tables
+from flowctl.services.monitoring import alerts
+from flowctl.services.networks import versions
 
 
 def _changes(control: Control, which: Selection) -> Table:

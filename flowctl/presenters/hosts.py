@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from flowctl.errors import NotFound
 from flowctl.presenters.selection import Page, Selection
-from flowctl.services import fleet, reserved
+from flowctl.render.basics.table import Sheet, Table
+from flowctl.render.cluster import fleet as fleet_views
+from flowctl.render.networks import flow_tables as flow_views
+from flowctl.services.cluster import fleet, reserved
 from flowctl.services.control import Control
-from flowctl.views import fleet as fleet_views
-from flowctl.views import flow_tables as flow_views
-from flowctl.views.table import Sheet, Table
 
 
 def _nodes(control: Control, _which: Selection) -> Table:

@@ -7,8 +7,8 @@ from importlib import import_module
 
 from flowctl.errors import InvalidInput
 from flowctl.presenters.selection import Page, Selection
+from flowctl.render.basics.table import Sheet, Table
 from flowctl.services.control import Control
-from flowctl.views.table import Sheet, Table
 
 _MODULES = {
     "flow_objects": ("network", "processor", "socket", "task", "join", "schedule", "plug"),

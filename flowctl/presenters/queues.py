@@ -7,11 +7,12 @@ from contextlib import suppress
 from flowctl.errors import Denied
 from flowctl.model.summaries import QueueRow
 from flowctl.presenters.selection import Page, Selection
-from flowctl.services import blocked_messages, orphaned_queues, queues, trash
+from flowctl.render.basics.table import Sheet, Table
+from flowctl.render.calls import call_tables as traffic_views
+from flowctl.render.networks import flow_tables as flow_views
 from flowctl.services.control import Control
-from flowctl.views import call_tables as traffic_views
-from flowctl.views import flow_tables as flow_views
-from flowctl.views.table import Sheet, Table
+from flowctl.services.monitoring import blocked_messages
+from flowctl.services.queues import orphaned_queues, queues, trash
 
 
 def _queues(control: Control, which: Selection) -> Table:

@@ -8,16 +8,18 @@ from itertools import islice
 from msgspec.structs import replace
 
 from flowctl.errors import NotFound
-from flowctl.model.call_queries import CallFilter
+from flowctl.model.calls.call_queries import CallFilter
 from flowctl.presenters.selection import Page, Selection
-from flowctl.services import call_pages, calls, events, queued
-from flowctl.services.call_pages import ROWS
+from flowctl.render.basics.table import MOST_COUNTED, Sheet, Table, page_footer, tables
+from flowctl.render.calls import call_tables as traffic_views
+from flowctl.render.calls.traces import trace_document
+from flowctl.render.networks import flow_tables as flow_views
+from flowctl.services.calls import calls, queued
 from flowctl.services.control import Control
+from flowctl.services.monitoring import events
 from flowctl.services.object_names import scope
-from flowctl.views import call_tables as traffic_views
-from flowctl.views import flow_tables as flow_views
-from flowctl.views.table import MOST_COUNTED, Sheet, Table, page_footer, tables
-from flowctl.views.traces import trace_document
+from flowctl.services.records import call_pages
+from flowctl.services.records.call_pages import ROWS
 
 _FAR = 20_000
 """The number of calls that are searched for the newest runs."""

@@ -7,9 +7,9 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-from flowctl.model.call_queries import CallFilter
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.render.basics.table import Sheet, Table
 from flowctl.services.control import Control
-from flowctl.views.table import Sheet, Table
 
 
 class Selection(Struct, frozen=True, kw_only=True):

@@ -12,8 +12,8 @@ from msgspec import Struct
 
 from flowctl import decoding
 from flowctl.clock import time_left
+from flowctl.model.cluster.log_requests import Ask
 from flowctl.model.ids import new_id
-from flowctl.model.log_requests import Ask
 from flowctl.services.control import Control
 
 _PAUSE = 0.05

@@ -11,13 +11,13 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from flowctl.formatting import first_of
+from flowctl.model.cluster.journal import DesiredState, Difference, Entry, Shift, Trash
 from flowctl.model.ids import new_id
-from flowctl.model.journal import DesiredState, Difference, Entry, Shift, Trash
-from flowctl.recipe.change_text import described, renamed_text
-from flowctl.recipe.diff import Changes, diff_renamed, differences
+from flowctl.recipe.changes.change_text import described, renamed_text
+from flowctl.recipe.changes.diff import Changes, diff_renamed, differences
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
+from flowctl.text.formatting import first_of
 
 T = TypeVar("T")
 

@@ -15,14 +15,14 @@ from typing import TYPE_CHECKING, cast
 
 from msgspec import structs
 
-from flowctl import passwords
 from flowctl.clock import Clock, ClusterClock, SystemClock
+from flowctl.config import passwords
+from flowctl.config.settings import Settings
 from flowctl.errors import Denied, StateUnavailable
 from flowctl.forking import Lock, ProcessBound, notice
-from flowctl.model.access import DAEMONS, Account, Right, Token
+from flowctl.model.cluster.access import DAEMONS, Account, Right, Token
+from flowctl.model.cluster.journal import Author
 from flowctl.model.ids import new_id
-from flowctl.model.journal import Author
-from flowctl.settings import Settings
 
 if TYPE_CHECKING:
     from flowctl.broker.base import Broker

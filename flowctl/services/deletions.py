@@ -7,25 +7,17 @@ from dataclasses import dataclass
 from functools import partial
 
 from flowctl.errors import InvalidInput
-from flowctl.formatting import plural
-from flowctl.model.call_queries import CallFilter
-from flowctl.model.fleet import Deployment
-from flowctl.model.flow import Plug, Processor, Socket
-from flowctl.services import (
-    accounts,
-    call_changes,
-    calls,
-    fleet,
-    network_edits,
-    networks,
-    plugs,
-    processors,
-    queues,
-    recipes,
-    running_calls,
-    sockets,
-)
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.cluster.fleet import Deployment
+from flowctl.model.networks.flow import Plug, Processor, Socket
+from flowctl.services.access import accounts
+from flowctl.services.calls import calls
+from flowctl.services.cluster import fleet, processors, running_calls
 from flowctl.services.control import Control
+from flowctl.services.networks import network_edits, networks, plugs, recipes, sockets
+from flowctl.services.queues import queues
+from flowctl.services.records import call_changes
+from flowctl.text.formatting import plural
 
 
 @dataclass(frozen=True)

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from flowctl.config.settings import LINE
 from flowctl.errors import InvalidInput, NotFound
-from flowctl.formatting import first_of
-from flowctl.model.naming import nearest
+from flowctl.model.networks.naming import nearest
 from flowctl.services.control import Control
-from flowctl.settings import LINE
+from flowctl.text.formatting import first_of
 
 
 class Address(NamedTuple):

@@ -12,16 +12,16 @@ from enum import IntEnum
 from typing import TYPE_CHECKING, Any
 
 from flowctl.errors import InvalidInput
-from flowctl.formatting import with_article
 from flowctl.model.states import Desired
-from flowctl.services import fleet, processors
+from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
+from flowctl.text.formatting import with_article
 
 if TYPE_CHECKING:
-    from flowctl.model.call_queries import CancelledCall
-    from flowctl.services.copies import Copied
-    from flowctl.services.network_requests import Requested
-    from flowctl.services.recipes import Plan
+    from flowctl.model.calls.call_queries import CancelledCall
+    from flowctl.services.editing.copies import Copied
+    from flowctl.services.networks.network_requests import Requested
+    from flowctl.services.networks.recipes import Plan
 
 Run = Callable[[Control, str, str], Any]
 """Changes the object with an address, by an argument that may be empty, and returns what the service returns."""
@@ -75,7 +75,7 @@ def _processor(wanted: Desired) -> Run:
 
 def _network(verb: str) -> Run:
     def run(control: Control, name: str, _argument: str) -> Requested:
-        from flowctl.services import network_requests
+        from flowctl.services.networks import network_requests
 
         if verb == "restart":
             return network_requests.restart(control, name)
@@ -86,14 +86,14 @@ def _network(verb: str) -> Run:
 
 def _rename(control: Control, address: str, name: str) -> str:
     """Return the network of the processor."""
-    from flowctl.services import renaming
+    from flowctl.services.networks import renaming
 
     return renaming.rename_processor(control, address, name)
 
 
 def _rename_network(control: Control, address: str, name: str) -> str:
     """Return the new name."""
-    from flowctl.services import renaming
+    from flowctl.services.networks import renaming
 
     renaming.rename_network(control, address, name)
     return name
@@ -101,7 +101,7 @@ def _rename_network(control: Control, address: str, name: str) -> str:
 
 def _copy(kind: str) -> Run:
     def run(control: Control, address: str, name: str) -> Copied:
-        from flowctl.services import copies
+        from flowctl.services.editing import copies
 
         copy = copies.copy_network if kind == "network" else copies.copy_processor
         return copy(control, address, name)
@@ -115,14 +115,14 @@ def _agent(wanted: Desired) -> Run:
 
 def _purge(control: Control, name: str, _argument: str) -> int:
     """Return the number of messages."""
-    from flowctl.services import queues
+    from flowctl.services.queues import queues
 
     return queues.purge(control, queues.find(control, name))
 
 
 def _requeue(control: Control, name: str, _argument: str) -> tuple[str, int]:
     """Return the queue of the dead letters and their number."""
-    from flowctl.services import queues
+    from flowctl.services.queues import queues
 
     queue = queues.find(control, name, dead=True)
     return queue, sum(queues.retry(control, queue, []).values())
@@ -130,21 +130,21 @@ def _requeue(control: Control, name: str, _argument: str) -> tuple[str, int]:
 
 def _move(control: Control, name: str, target: str) -> tuple[str, int]:
     """Return the target queue and the number of messages."""
-    from flowctl.services import queues
+    from flowctl.services.queues import queues
 
     goal = queues.find(control, target)
     return goal, queues.move(control, queues.find(control, name), goal, [])
 
 
 def _cancel(control: Control, name: str, _argument: str) -> CancelledCall:
-    from flowctl.services import cancellations
+    from flowctl.services.calls import cancellations
 
     return cancellations.cancel(control, name)
 
 
 def _restore(control: Control, name: str, _argument: str) -> Plan:
     """Return what was changed."""
-    from flowctl.services import versions
+    from flowctl.services.networks import versions
 
     return versions.restore(control, name)
 

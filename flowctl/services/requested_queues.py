@@ -13,9 +13,9 @@ from flowctl import decoding
 from flowctl.broker.base import Broker, QueuePosition, QueueSpec
 from flowctl.clock import Clock, time_left
 from flowctl.errors import BrokerUnavailable, NotFound, Refused
-from flowctl.model.messages import Message
-from flowctl.model.naming import is_trash
-from flowctl.model.queue_requests import QueueAction, QueueAnswer, QueueRequest, page_after
+from flowctl.model.calls.messages import Message
+from flowctl.model.cluster.queue_requests import QueueAction, QueueAnswer, QueueRequest, page_after
+from flowctl.model.networks.naming import is_trash
 from flowctl.state.store import Store
 
 ACCEPTED, ANSWERED = 15.0, 600.0

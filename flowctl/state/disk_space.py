@@ -9,10 +9,10 @@ import shutil
 from pathlib import Path
 
 from flowctl.errors import Refused
-from flowctl.formatting import size
-from flowctl.state.database import reading, telemetry_writing
+from flowctl.state.db.database import reading, telemetry_writing
+from flowctl.state.requests.sent_messages import SentMessages
 from flowctl.state.schema import Schema
-from flowctl.state.sent_messages import SentMessages
+from flowctl.text.formatting import size
 
 STEP = 2000
 """Pages that one transaction returns; other writers wait for it."""

@@ -17,8 +17,8 @@ from typing import Any
 import msgspec
 
 from flowctl.errors import SchemaMismatch
-from flowctl.state import canvas_tables, tables, traffic_tables
-from flowctl.state.database import (
+from flowctl.state.db import canvas_tables, tables, traffic_tables
+from flowctl.state.db.database import (
     SCHEMA_VERSION,
     Repository,
     reading,
@@ -26,9 +26,9 @@ from flowctl.state.database import (
     telemetry_writing,
     writing,
 )
-from flowctl.state.drivers import Driver
-from flowctl.state.fields import JsonColumn, micros
-from flowctl.state.tables import Table, table_name
+from flowctl.state.db.drivers import Driver
+from flowctl.state.db.fields import JsonColumn, micros
+from flowctl.state.db.tables import Table, table_name
 
 _FILE = re.compile(r"(\d{4})_\w+\.sql")
 _NEEDS = re.compile(r"_needs_(\d{4})\.sql$")
@@ -113,7 +113,7 @@ class Schema(Repository):
     @snapshot
     def is_shared(self) -> bool:
         """Return whether other applications have tables beside those of flowctl."""
-        from flowctl.state import sent_messages
+        from flowctl.state.requests import sent_messages
 
         own = {*self.own_tables(), *sent_messages.tables(self.database), _VERSIONS}
         return not self.database.driver.tables(self.database.cursor()) <= own
@@ -121,7 +121,8 @@ class Schema(Repository):
     @writing
     def drop(self) -> None:
         """Drop the tables and functions that flowctl has created, and the login roles of accounts."""
-        from flowctl.state import account_sql, sent_messages
+        from flowctl.state.accounts import account_sql
+        from flowctl.state.requests import sent_messages
 
         if not self._version():
             return
@@ -189,7 +190,8 @@ class Schema(Repository):
         if applied and (procedure := self.database.driver.words["fresh"]):
             self.database.execute(procedure)
         if last == wanted():
-            from flowctl.state import account_sql, transaction_ids
+            from flowctl.state.accounts import account_sql
+            from flowctl.state.db import transaction_ids
 
             account_sql.refresh(self.database)
             transaction_ids.correct(self.database)

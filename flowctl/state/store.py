@@ -11,35 +11,35 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from flowctl.clock import Clock, SystemClock
+from flowctl.config.passwords import Candidates
 from flowctl.errors import Misconfigured, SchemaMismatch
 from flowctl.forking import Lock
-from flowctl.passwords import Candidates
 
 if TYPE_CHECKING:
-    from flowctl.state.accounts import Accounts
-    from flowctl.state.alerts import Alerts
-    from flowctl.state.call_totals import CallTotals
-    from flowctl.state.change_notifications import ChangeListener
-    from flowctl.state.connections import Connections
-    from flowctl.state.database import Database
+    from flowctl.state.accounts.accounts import Accounts
+    from flowctl.state.accounts.tokens import Tokens
+    from flowctl.state.backends.connections import Connections
+    from flowctl.state.backup.dumps import Dumps
+    from flowctl.state.calls.timers import Timers
+    from flowctl.state.calls.traffic import Traffic
+    from flowctl.state.db.change_notifications import ChangeListener
+    from flowctl.state.db.database import Database
     from flowctl.state.disk_space import DiskSpace
-    from flowctl.state.dumps import Dumps
-    from flowctl.state.events import Events
-    from flowctl.state.fleet import Fleets
-    from flowctl.state.flows import Flows
-    from flowctl.state.held_messages import HeldRequests
-    from flowctl.state.journal import Journal
-    from flowctl.state.library import Library
-    from flowctl.state.log_requests import LogRequests
-    from flowctl.state.queue_requests import QueueRequests
-    from flowctl.state.renaming import Renaming
-    from flowctl.state.retention import Retention
-    from flowctl.state.scheduling import Scheduling
+    from flowctl.state.fleet.fleet import Fleets
+    from flowctl.state.fleet.scheduling import Scheduling
+    from flowctl.state.networks.flows import Flows
+    from flowctl.state.networks.journal import Journal
+    from flowctl.state.networks.library import Library
+    from flowctl.state.networks.secret import Secrets
+    from flowctl.state.records.alerts import Alerts
+    from flowctl.state.records.call_totals import CallTotals
+    from flowctl.state.records.events import Events
+    from flowctl.state.records.retention import Retention
+    from flowctl.state.renames.renaming import Renaming
+    from flowctl.state.requests.held_messages import HeldRequests
+    from flowctl.state.requests.log_requests import LogRequests
+    from flowctl.state.requests.queue_requests import QueueRequests
     from flowctl.state.schema import Schema
-    from flowctl.state.secret import Secrets
-    from flowctl.state.timers import Timers
-    from flowctl.state.tokens import Tokens
-    from flowctl.state.traffic import Traffic
 
 T = TypeVar("T")
 
@@ -106,45 +106,45 @@ class Store:
         self._is_worker = is_worker
         self._limited: dict[tuple[str, ...], Store] = {}
 
-    flows: Flows = _repository("flows", "Flows")
+    flows: Flows = _repository("networks.flows", "Flows")
     """The desired state: networks, processors, sockets, plugs."""
-    fleet: Fleets = _repository("fleet", "Fleets")
+    fleet: Fleets = _repository("fleet.fleet", "Fleets")
     """Hosts, agents, deployments, workers."""
-    traffic: Traffic = _repository("traffic", "Traffic")
+    traffic: Traffic = _repository("calls.traffic", "Traffic")
     """Calls, results, outbox, claims, joins."""
-    timers: Timers = _repository("timers", "Timers")
+    timers: Timers = _repository("calls.timers", "Timers")
     """Messages that wait for a delay or a retry."""
-    events: Events = _repository("events", "Events")
+    events: Events = _repository("records.events", "Events")
     """Recorded events."""
-    call_totals: CallTotals = _repository("call_totals", "CallTotals")
+    call_totals: CallTotals = _repository("records.call_totals", "CallTotals")
     """Numbers of ended calls by processor."""
-    scheduling: Scheduling = _repository("scheduling", "Scheduling")
+    scheduling: Scheduling = _repository("fleet.scheduling", "Scheduling")
     """Lease of the leader, fired schedules, samples."""
-    journal: Journal = _repository("journal", "Journal")
+    journal: Journal = _repository("networks.journal", "Journal")
     """Changes by users."""
-    alerts: Alerts = _repository("alerts", "Alerts")
+    alerts: Alerts = _repository("records.alerts", "Alerts")
     """Raised alerts and their rules."""
-    log_requests: LogRequests = _repository("log_requests", "LogRequests")
+    log_requests: LogRequests = _repository("requests.log_requests", "LogRequests")
     """Log requests to the agents."""
-    queue_requests: QueueRequests = _repository("queue_requests", "QueueRequests")
+    queue_requests: QueueRequests = _repository("requests.queue_requests", "QueueRequests")
     """Requests to the scheduler for messages in queues."""
-    renaming: Renaming = _repository("renaming", "Renaming")
+    renaming: Renaming = _repository("renames.renaming", "Renaming")
     """New names for networks and processors."""
-    retention: Retention = _repository("retention", "Retention")
+    retention: Retention = _repository("records.retention", "Retention")
     """Retention times."""
-    dumps: Dumps = _repository("dumps", "Dumps")
+    dumps: Dumps = _repository("backup.dumps", "Dumps")
     """Dumps of all tables."""
-    held_requests: HeldRequests = _repository("held_messages", "HeldRequests")
+    held_requests: HeldRequests = _repository("requests.held_messages", "HeldRequests")
     """Requests of a backup for the messages that workers hold."""
-    secrets: Secrets = _repository("secret", "Secrets")
+    secrets: Secrets = _repository("networks.secret", "Secrets")
     """Encrypted secrets of functions."""
-    library: Library = _repository("library", "Library")
+    library: Library = _repository("networks.library", "Library")
     """Library entries that users added."""
-    tokens: Tokens = _repository("tokens", "Tokens")
+    tokens: Tokens = _repository("accounts.tokens", "Tokens")
     """Tokens of the HTTP API."""
-    accounts: Accounts = _repository("accounts", "Accounts")
+    accounts: Accounts = _repository("accounts.accounts", "Accounts")
     """Accounts that the server authenticates."""
-    connections: Connections = _repository("connections", "Connections")
+    connections: Connections = _repository("backends.connections", "Connections")
     """The connections that the server allows."""
     disk_space: DiskSpace = _repository("disk_space", "DiskSpace")
     """The unused space in a database file."""
@@ -155,7 +155,7 @@ class Store:
 
         Agents, hosts and schedulers belong to no network and are found.
         """
-        from flowctl.state.network_scope import ScopedDatabase
+        from flowctl.state.db.network_scope import ScopedDatabase
 
         scope = tuple(sorted(networks))
         if scope not in self._limited:
@@ -215,7 +215,7 @@ class Store:
         It is also called when listening starts, and must return quickly. Close the returned object
         to stop.
         """
-        from flowctl.state.change_notifications import ChangeListener
+        from flowctl.state.db.change_notifications import ChangeListener
 
         listener = ChangeListener(self._database.driver, act)
         listener.start()
@@ -255,14 +255,14 @@ class Store:
     def _database(self) -> Database:
         driver: Any
         if self._url.startswith("sqlite:"):
-            from flowctl.state.sqlite import SqliteDriver
+            from flowctl.state.backends.sqlite import SqliteDriver
 
             driver = SqliteDriver(self._url)
         else:
-            from flowctl.state.postgres import PostgresDriver
+            from flowctl.state.backends.postgres import PostgresDriver
 
             driver = PostgresDriver(self._url, self._passwords, is_worker=self._is_worker)
-        from flowctl.state.database import Database
+        from flowctl.state.db.database import Database
         from flowctl.state.schema import wanted
 
         return Database(driver, self._clock, wanted)

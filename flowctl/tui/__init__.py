@@ -1,1 +1,1 @@
-"""The cockpit, `flowctl ui`. Only this package and `cli/ui.py` use Textual; see README.md."""
+"""The cockpit, `flowctl ui`. Only this package and `cli/commands/ui.py` use Textual; see README.md."""

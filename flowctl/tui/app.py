@@ -16,25 +16,25 @@ from textual.app import App
 from textual.driver import Driver
 
 from flowctl.clock import Clock, SystemClock
-from flowctl.contexts import DEFAULT
+from flowctl.config.contexts import DEFAULT
+from flowctl.config.settings import Settings, load
 from flowctl.errors import Denied
-from flowctl.model.access import Role, Token
+from flowctl.model.cluster.access import Role, Token
 from flowctl.services.control import Control, open_control
-from flowctl.settings import Settings, load
-from flowctl.tui import user_config
-from flowctl.tui.actions import Action, Group, Registry
-from flowctl.tui.background_reads import Opener, ThreadPool
-from flowctl.tui.input_history import InputHistory
-from flowctl.tui.keyboard import attach
-from flowctl.tui.keymap import Keymap
+from flowctl.tui.commands.navigation_actions import EVERYWHERE, LISTS, OBJECTS, TEXTS
+from flowctl.tui.commands.operations import CHANGES
+from flowctl.tui.core import user_config
+from flowctl.tui.core.actions import Action, Group, Registry
+from flowctl.tui.core.background_reads import Opener, ThreadPool
+from flowctl.tui.core.input_history import InputHistory
+from flowctl.tui.core.keymap import Keymap
+from flowctl.tui.core.user_config import UserConfig
+from flowctl.tui.core.view import View
+from flowctl.tui.core.view_history import ViewPlace
 from flowctl.tui.main_screen import MainScreen
-from flowctl.tui.navigation_actions import EVERYWHERE, LISTS, OBJECTS, TEXTS
-from flowctl.tui.operations import CHANGES
-from flowctl.tui.themes import THEMES, choose, is_plain
-from flowctl.tui.user_config import UserConfig
-from flowctl.tui.view import View
-from flowctl.tui.view_history import ViewPlace
 from flowctl.tui.views import VIEWS
+from flowctl.tui.widgets.keyboard import attach
+from flowctl.tui.widgets.themes import THEMES, choose, is_plain
 
 PATIENCE = 2.0
 """Seconds until the broker counts as unreachable."""

@@ -14,42 +14,43 @@ from textual import events
 from textual.screen import Screen
 
 from flowctl.model.local_run import Trial
-from flowctl.services.draft_store import DraftStore, folder_of
-from flowctl.tui import bar_clicks, bars, switch_context
-from flowctl.tui.action_runner import ActionRunner
-from flowctl.tui.actions import Action
-from flowctl.tui.add_menu import AddMenu
-from flowctl.tui.alert_notifier import AlertNotifier
-from flowctl.tui.background_reads import ThreadPool
-from flowctl.tui.canvas import Bar, Canvas
-from flowctl.tui.command_line import CommandLine
-from flowctl.tui.compositor_patch import PartialCompositor, clear_style_caches
-from flowctl.tui.confirmation import ActionState
-from flowctl.tui.draft_copies import DraftCopies
-from flowctl.tui.editing import ObjectEditor
-from flowctl.tui.helping import no_use
-from flowctl.tui.keymap import key_of
-from flowctl.tui.library_saving import LibrarySaving
-from flowctl.tui.message_sender import MessageSender
-from flowctl.tui.messages import Notice
-from flowctl.tui.navigation import Navigation
-from flowctl.tui.network_editor import NetworkEditor
-from flowctl.tui.panels import Dialog, Panel
-from flowctl.tui.plug_menu import PlugMenu
-from flowctl.tui.plugin_runner import PluginRunner
-from flowctl.tui.processor_editor import ProcessorEditor
-from flowctl.tui.prompt import Prompt, Question
-from flowctl.tui.protocols import Application
-from flowctl.tui.scale_staging import ScaleStaging
-from flowctl.tui.settings_editor import SettingsEditor
-from flowctl.tui.split_view import Panes, SplitView
-from flowctl.tui.targets import Target
-from flowctl.tui.trial_runner import TrialRunner
-from flowctl.tui.typeahead import TypeAhead
-from flowctl.tui.view import View
-from flowctl.tui.view_history import History, ViewPlace
-from flowctl.views.lines import Line, Span, cut_off
-from flowctl.views.tones import Tone
+from flowctl.render.basics.lines import Line, Span, cut_off
+from flowctl.render.basics.tones import Tone
+from flowctl.services.editing.draft_store import DraftStore, folder_of
+from flowctl.tui.commands import bar_clicks, switch_context
+from flowctl.tui.commands.action_runner import ActionRunner
+from flowctl.tui.commands.alert_notifier import AlertNotifier
+from flowctl.tui.commands.command_line import CommandLine
+from flowctl.tui.commands.editing import ObjectEditor
+from flowctl.tui.commands.helping import no_use
+from flowctl.tui.commands.navigation import Navigation
+from flowctl.tui.commands.plugin_runner import PluginRunner
+from flowctl.tui.commands.split_view import Panes, SplitView
+from flowctl.tui.core import bars
+from flowctl.tui.core.actions import Action
+from flowctl.tui.core.background_reads import ThreadPool
+from flowctl.tui.core.confirmation import ActionState
+from flowctl.tui.core.keymap import key_of
+from flowctl.tui.core.messages import Notice
+from flowctl.tui.core.protocols import Application
+from flowctl.tui.core.scale_staging import ScaleStaging
+from flowctl.tui.core.targets import Target
+from flowctl.tui.core.typeahead import TypeAhead
+from flowctl.tui.core.view import View
+from flowctl.tui.core.view_history import History, ViewPlace
+from flowctl.tui.editor.add_menu import AddMenu
+from flowctl.tui.editor.draft_copies import DraftCopies
+from flowctl.tui.editor.library_saving import LibrarySaving
+from flowctl.tui.editor.message_sender import MessageSender
+from flowctl.tui.editor.network_editor import NetworkEditor
+from flowctl.tui.editor.plug_menu import PlugMenu
+from flowctl.tui.editor.processor_editor import ProcessorEditor
+from flowctl.tui.editor.settings_editor import SettingsEditor
+from flowctl.tui.editor.trial_runner import TrialRunner
+from flowctl.tui.widgets.canvas import Bar, Canvas
+from flowctl.tui.widgets.compositor_patch import PartialCompositor, clear_style_caches
+from flowctl.tui.widgets.panels import Dialog, Panel
+from flowctl.tui.widgets.prompt import Prompt, Question
 
 if TYPE_CHECKING:
     from textual.widget import Widget

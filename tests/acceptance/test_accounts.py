@@ -19,15 +19,15 @@ from pika.adapters.blocking_connection import BlockingChannel
 from pika.exceptions import AMQPError, ChannelClosedByBroker, ProbableAuthenticationError
 
 from flowctl.broker.base import QueueSpec
-from flowctl.broker.rabbit.management import RabbitAccounts
-from flowctl.cli.exit_codes import CONFLICT, DENIED, NOT_FOUND
-from flowctl.model.access import RIGHTS, Role
+from flowctl.broker.rabbit.management.management import RabbitAccounts
+from flowctl.cli.frame.exit_codes import CONFLICT, DENIED, NOT_FOUND
+from flowctl.config.settings import load
+from flowctl.model.cluster.access import RIGHTS, Role
 from flowctl.model.ids import new_id
 from flowctl.model.states import AgentStatus, Desired
-from flowctl.services import accounts
+from flowctl.services.access import accounts
 from flowctl.services.control import Control
-from flowctl.settings import load
-from flowctl.state.fields import encode
+from flowctl.state.db.fields import encode
 from flowctl.state.store import open_store
 from tests import account_commands, stores
 from tests.account_commands import EVERYWHERE, IN_NETWORK, OWNER, READ

@@ -12,7 +12,7 @@ import psutil
 import pytest
 
 from flowctl.errors import TimedOut
-from flowctl.services import backups, held_messages
+from flowctl.services.maintenance import backups, held_messages
 from tests.accounts import AccountCluster
 from tests.cluster import until
 from tests.servers.postgres import PostgresServer

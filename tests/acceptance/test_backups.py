@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.model.call_queries import CallFilter
+from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
 from tests.cluster import Cluster, until

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from agentd.worker.start_counts import MAX_STARTS
-from flowctl.model.call_events import STARTED
-from flowctl.model.calls import Event
+from agentd.worker.commit.start_counts import MAX_STARTS
+from flowctl.model.calls.call_events import STARTED
+from flowctl.model.calls.calls import Event
 from tests.cluster import Cluster, until
 
 NETWORK, FIRST, SECOND, SOCKET, HOST = (letter * 63 for letter in "nfsxh")

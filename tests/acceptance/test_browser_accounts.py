@@ -10,8 +10,8 @@ from urllib.parse import urlsplit
 import aiohttp
 import pytest
 
-from flowctl.model.access import Role
-from flowctl.services import accounts
+from flowctl.model.cluster.access import Role
+from flowctl.services.access import accounts
 from tests.cluster import Cluster
 from tests.screen import Home, StillClock, shop
 from tests.servers.rabbitmq import RabbitServer

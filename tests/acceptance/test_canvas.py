@@ -18,7 +18,7 @@ import pytest
 from flowctl import CallFailed, Flow, funnel, parallel, pipeline, segment
 from flowctl.client import Pattern
 from flowctl.model.states import CallStatus
-from flowctl.services import replies
+from flowctl.services.calls import replies
 from tests.cluster import PATIENCE, Cluster, until
 from tests.stage import STEPS, Stage, stage
 

@@ -13,8 +13,8 @@ from typing import IO, Any
 
 import pytest
 
-from flowctl.cli.sending import BATCH
-from flowctl.model.messages import MOST_SENT
+from flowctl.cli.frame.sending import BATCH
+from flowctl.model.calls.messages import MOST_SENT
 from tests.cluster import PATIENCE
 from tests.command import ROOT, Command
 

@@ -10,8 +10,8 @@ from datetime import datetime
 
 import pytest
 
-from flowctl.services import local_daemons
-from flowctl.settings import load
+from flowctl.config.settings import load
+from flowctl.services.hosts import local_daemons
 from tests.cluster import until
 from tests.command import PATIENCE, ROOT, Command, processes_in
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.model.flow import Task
-from flowctl.settings import load
+from flowctl.config.settings import load
+from flowctl.model.networks.flow import Task
 from flowctl.state.store import open_store
 from tests.command import Command
 

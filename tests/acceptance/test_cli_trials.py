@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.model.call_queries import CallFilter
-from flowctl.services import queues
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.services.queues import queues
 from tests.cluster import Cluster, until
 from tests.command import Command
 

@@ -16,8 +16,8 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.model.flow import NetworkSpec, ProcessorSpec
-from flowctl.recipe.parse import parse
+from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
+from flowctl.recipe.load.parse import parse
 from tests.cluster import Cluster
 from tests.terminal import ROOT, Tmux
 

@@ -9,11 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.services import queues, recipes
+from flowctl.config.settings import Settings, load
 from flowctl.services.control import Control, open_control
-from flowctl.settings import Settings, load
+from flowctl.services.networks import recipes
+from flowctl.services.queues import queues
 from flowctl.tui.app import Cockpit, CockpitOptions
-from flowctl.tui.background_reads import Link
+from flowctl.tui.core.background_reads import Link
 from tests import screen, stores
 from tests.screen import Screen, StillClock
 from tests.servers.postgres import PostgresServer

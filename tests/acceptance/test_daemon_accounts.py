@@ -8,9 +8,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from flowctl.cli.exit_codes import DENIED
-from flowctl.services.run_progress import RunProgress
-from flowctl.settings import load
+from flowctl.cli.frame.exit_codes import DENIED
+from flowctl.config.settings import load
+from flowctl.services.calls.run_progress import RunProgress
 from tests.api import Api
 from tests.cluster import Cluster, until
 from tests.idle import PIDS, until_idle, until_spare

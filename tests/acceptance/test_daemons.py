@@ -13,7 +13,7 @@ import psutil
 import pytest
 
 from flowctl.model.states import CallStatus, ProcessorStatus
-from flowctl.services import schedules
+from flowctl.services.calls import schedules
 from tests.cluster import Cluster, has_ended, until
 from tests.stage import STEPS, Stage, stage
 

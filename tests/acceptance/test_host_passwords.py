@@ -12,12 +12,13 @@ from pathlib import Path
 
 import pytest
 
-from flowctl import passwords
 from flowctl.broker.connect import open_broker
 from flowctl.clock import within
+from flowctl.config import passwords
+from flowctl.config.settings import known_contexts, load
 from flowctl.errors import Denied, Unavailable
-from flowctl.services import certificates, host_logins, host_passwords
-from flowctl.settings import known_contexts, load
+from flowctl.services.hosts import host_logins, host_passwords
+from flowctl.services.maintenance import certificates
 from flowctl.state.store import open_store
 from tests.cluster import Cluster, until
 from tests.needs import need

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from flowctl.model.calls import Call
+from flowctl.model.calls.calls import Call
 from flowctl.model.states import CallStatus
 from tests.cluster import PATIENCE, Cluster, until
 from tests.stage import STEPS, Stage, stage

@@ -17,9 +17,11 @@ from typing import Any
 
 import pytest
 
-from flowctl.model.call_queries import CallFilter
-from flowctl.services import local, recipes, run_recipe
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.local_run import SocketInputs
 from flowctl.services.control import Control, open_control
+from flowctl.services.local import local, run_recipe
+from flowctl.services.networks import recipes
 from tests.cluster import PATIENCE, Cluster, until
 from tests.command import Command
 from tests.wheels import wheel
@@ -220,7 +222,7 @@ def outcome(control: Control, harvest: run_recipe.RunResults) -> dict[str, Any]:
 
 
 def by_daemons(
-    cluster: Cluster, recipe: recipes.Recipe, given: list[run_recipe.SocketInputs]
+    cluster: Cluster, recipe: recipes.Recipe, given: list[SocketInputs]
 ) -> dict[str, Any]:
     with cluster.control() as control:
         harvest = run_recipe.execute(control, recipe, given, timeout=PATIENCE)
@@ -229,7 +231,7 @@ def by_daemons(
         return outcome(control, harvest)
 
 
-def by_itself(recipe: recipes.Recipe, given: list[run_recipe.SocketInputs]) -> dict[str, Any]:
+def by_itself(recipe: recipes.Recipe, given: list[SocketInputs]) -> dict[str, Any]:
     with run_recipe.private_home() as settings:
         settings.paths.make()
         with open_control(settings) as control:
@@ -238,9 +240,7 @@ def by_itself(recipe: recipes.Recipe, given: list[run_recipe.SocketInputs]) -> d
             return outcome(control, harvest)
 
 
-def both(
-    cluster: Cluster, recipe: recipes.Recipe, given: list[run_recipe.SocketInputs]
-) -> dict[str, Any]:
+def both(cluster: Cluster, recipe: recipes.Recipe, given: list[SocketInputs]) -> dict[str, Any]:
     """Run a recipe both ways and return the outcome, which is one."""
     theirs = by_daemons(cluster, recipe, given)
     assert by_itself(recipe, given) == theirs

@@ -12,7 +12,7 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from flowctl.model.ids import derived_id
-from schedulerd import otlp
+from schedulerd.monitoring import otlp
 from tests.api import Api
 from tests.cluster import Cluster, until
 from tests.stage import STEPS, Stage, stage

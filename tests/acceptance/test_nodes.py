@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
+from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId, new_id
-from flowctl.model.messages import Message, Outgoing
 from flowctl.model.states import CallStatus
 from tests.cluster import Cluster, until
 from tests.stage import Stage, stage

@@ -14,10 +14,10 @@ from itertools import pairwise
 import pytest
 
 from flowctl.model.states import CallStatus
-from flowctl.state.database import writing
-from flowctl.state.flows import Flows
-from flowctl.state.rows import exactly, update
-from flowctl.state.tables import SocketRow
+from flowctl.state.db.database import writing
+from flowctl.state.db.rows import exactly, update
+from flowctl.state.db.tables import SocketRow
+from flowctl.state.networks.flows import Flows
 from tests.cluster import Cluster, until
 from tests.servers.rabbitmq import RabbitServer
 from tests.stage import STEPS, Stage, stage

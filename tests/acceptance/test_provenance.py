@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from flowctl.model.states import CallStatus
-from flowctl.services import queues
+from flowctl.services.queues import queues
 from tests.cluster import Cluster, until
 from tests.stage import STEPS, Stage, stage
 from tests.warm_cli import flowctl

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.services import queues, why
+from flowctl.services.monitoring import why
+from flowctl.services.queues import queues
 from tests.cluster import Cluster, until
 from tests.command import Command
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from flowctl.model.call_queries import CallFilter
+from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import CallStatus, Desired
 from tests.cluster import Cluster, until
 from tests.stage import STEPS, Stage

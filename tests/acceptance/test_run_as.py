@@ -16,7 +16,7 @@ from typing import Any
 import psutil
 import pytest
 
-from agentd.worker.os_user import OsUser, check_access
+from agentd.execution.os_user import OsUser, check_access
 from flowctl.errors import Denied
 from tests.cluster import PATIENCE, Cluster, Daemon, until
 

@@ -16,8 +16,10 @@ from functools import partial
 
 import pytest
 
+from flowctl.model.calls.messages import Payload
 from flowctl.model.states import CallStatus
-from flowctl.services import calls, queued, sockets
+from flowctl.services.calls import calls, queued
+from flowctl.services.networks import sockets
 from tests.cluster import Cluster, until
 from tests.stage import STEPS, Stage, stage
 
@@ -269,7 +271,7 @@ def test_a_call_is_found_by_its_id_from_its_send_to_its_end(cluster: Cluster) ->
         sent = [
             call_id
             for value in (b'"busy"', b"1", b"2")
-            for call_id in calls.send(net.control, gated, [calls.Payload(body=value)])
+            for call_id in calls.send(net.control, gated, [Payload(body=value)])
         ]
         # The second one first: the worker has just received it, and returns it in a moment.
         found = [queued.find(net.control, call_id).call.status for call_id in (*sent[1:], *sent)]

@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.config.settings import load
 from flowctl.errors import Refused
-from flowctl.model.journal import Author
-from flowctl.services import secret_values
+from flowctl.model.cluster.journal import Author
+from flowctl.services.access import secret_values
+from flowctl.services.access.secret_keys import PrivateKeys
 from flowctl.services.control import open_control
-from flowctl.services.secret_keys import PrivateKeys
-from flowctl.settings import load
 from tests.command import Command
 
 RECIPE = """

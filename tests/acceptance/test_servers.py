@@ -35,7 +35,7 @@ def gathered(values): return values
 FOLLOWER = """
 from datetime import timedelta
 from flowctl.__main__ import main
-from flowctl.services import remote_logs
+from flowctl.services.logs import remote_logs
 
 remote_logs.LEASE, remote_logs._RENEW = timedelta(seconds=6), 1.0
 main()

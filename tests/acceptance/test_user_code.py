@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import psutil
 import pytest
 
-from flowctl.model.calls import Call
+from flowctl.model.calls.calls import Call
 from flowctl.model.states import CallStatus, DeploymentStatus, ProcessorStatus
 from tests.cluster import Cluster, until
 from tests.stage import Stage, stage

@@ -16,8 +16,8 @@ from pathlib import Path
 import pika
 import psutil
 
+from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId, RunId, new_id
-from flowctl.model.messages import Message, Outgoing
 from flowctl.services.control import Control
 from tests.bench.cluster import Cluster
 from tests.bench.figures import Notes

@@ -26,12 +26,12 @@ from pathlib import Path
 import psutil
 
 from flowctl.broker.base import QueueSpec
-from flowctl.model.flow import NetworkSpec, PlugSpec
+from flowctl.config.settings import load
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec
 from flowctl.model.states import ProcessorStatus
 from flowctl.planning.health import Health
-from flowctl.services import queues
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
+from flowctl.services.queues import queues
 from tests import stores
 from tests.bench import large
 

@@ -11,10 +11,10 @@ from typing import Any
 
 import msgspec
 
-from flowctl.services import run_recipe
+from flowctl.config.settings import load
 from flowctl.services.control import open_control
-from flowctl.services.recipes import read
-from flowctl.settings import load
+from flowctl.services.local import run_recipe
+from flowctl.services.networks.recipes import read
 from tests.bench.figures import Notes
 from tests.bench.options import Options
 

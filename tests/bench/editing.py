@@ -12,9 +12,9 @@ from pathlib import Path
 
 import psutil
 
-from flowctl.services import recipes
+from flowctl.config.settings import load
 from flowctl.services.control import open_control
-from flowctl.settings import load
+from flowctl.services.networks import recipes
 from tests import screen
 from tests.bench.cockpit import SILENT, Terminal
 from tests.bench.figures import Notes

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import psutil
 
-from flowctl.services import calls, sockets
+from flowctl.services.calls import calls
+from flowctl.services.networks import sockets
 from tests.bench.figures import Notes
 from tests.bench.idle import started
 from tests.bench.names import OURS

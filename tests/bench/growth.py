@@ -24,7 +24,7 @@ from pathlib import Path
 import psutil
 
 from flowctl.services.control import Control
-from flowctl.tui.view_history import History, ViewPlace
+from flowctl.tui.core.view_history import History, ViewPlace
 from tests.bench.cockpit import Terminal, filled, stir
 from tests.growth import VIEWS, Afternoon, hire, kept, watch
 from tests.screen import Screen, home, shop

@@ -7,13 +7,14 @@ import threading
 import time
 from pathlib import Path
 
-from flowctl.model.call_queries import CallFilter
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId, RunId, new_id
-from flowctl.model.messages import Message, Outgoing
 from flowctl.model.states import CallStatus
-from flowctl.services import calls, sockets
+from flowctl.services.calls import calls
+from flowctl.services.calls.replies import Requester
 from flowctl.services.control import Control
-from flowctl.services.replies import Requester
+from flowctl.services.networks import sockets
 from tests.bench.figures import Notes
 from tests.bench.idle import RECIPE
 from tests.chaos.pairs import pair

@@ -16,20 +16,20 @@ from typing import Any
 
 import msgspec
 
-from flowctl.model.call_queries import CallFilter
-from flowctl.model.fleet import Resources
-from flowctl.model.flow import NetworkSpec, PlugSpec, ProcessorSpec, SocketSpec
+from flowctl.config.settings import load
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.cluster.fleet import Resources
+from flowctl.model.cluster.reports import AgentBeat
 from flowctl.model.ids import RunId
-from flowctl.model.reports import AgentBeat
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec, SocketSpec
 from flowctl.model.states import AgentStatus
 from flowctl.planning.placement import plan
 from flowctl.presenters import kinds
 from flowctl.presenters.selection import Selection
-from flowctl.recipe.diff import diff
-from flowctl.services import calls
+from flowctl.recipe.changes.diff import diff
+from flowctl.services.calls import calls
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
-from schedulerd.planner import Planner
+from schedulerd.fleet.planner import Planner
 from schedulerd.policy import Policy
 from tests.bench.figures import Notes
 from tests.bench.options import Options

@@ -9,13 +9,13 @@ from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
-from flowctl.model.fleet import Resources
-from flowctl.model.flow import NetworkSpec, ProcessorSpec
-from flowctl.model.reports import AgentBeat
-from flowctl.model.reservations import NOTHING, Offer, Reservation
+from flowctl.model.cluster.fleet import Resources
+from flowctl.model.cluster.reports import AgentBeat
+from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
+from flowctl.model.networks.reservations import NOTHING, Offer, Reservation
 from flowctl.model.states import AgentStatus
 from flowctl.planning.placement import plan
-from flowctl.recipe.diff import diff
+from flowctl.recipe.changes.diff import diff
 from flowctl.state.store import Store, open_store
 from tests.bench.figures import Notes
 from tests.bench.options import Options

@@ -5,10 +5,10 @@ from __future__ import annotations
 import time
 from pathlib import Path
 
-from flowctl.model.calls import Event
-from flowctl.model.commits import Finished
+from flowctl.model.calls.calls import Event
+from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.messages import Outgoing
 from flowctl.model.ids import RunId, new_id
-from flowctl.model.messages import Outgoing
 from flowctl.state.store import open_store
 from tests.bench.figures import Notes
 from tests.bench.options import Options

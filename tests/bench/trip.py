@@ -9,10 +9,11 @@ from pathlib import Path
 import psutil
 
 from flowctl.clock import boot_id
-from flowctl.model.timing import CallTimes
-from flowctl.services import calls, sockets
+from flowctl.model.calls.timing import CallTimes
+from flowctl.services.calls import calls
+from flowctl.services.calls.replies import Requester
 from flowctl.services.control import Control
-from flowctl.services.replies import Requester
+from flowctl.services.networks import sockets
 from tests.bench.cluster import Cluster
 from tests.bench.figures import Notes
 from tests.bench.idle import family, started

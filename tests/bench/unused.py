@@ -14,10 +14,11 @@ from pathlib import Path
 
 import psutil
 
-from agentd.deployment_status import IDLE
-from flowctl.services import calls, sockets
+from agentd.machine.deployment_status import IDLE
+from flowctl.services.calls import calls
+from flowctl.services.calls.replies import Requester
 from flowctl.services.control import Control
-from flowctl.services.replies import Requester
+from flowctl.services.networks import sockets
 from tests.bench.cluster import Cluster
 from tests.bench.figures import Notes
 from tests.bench.idle import SECONDS, SETTLED, family

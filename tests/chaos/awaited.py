@@ -7,9 +7,10 @@ from pathlib import Path
 
 from flowctl.errors import PublishFailed, Unavailable
 from flowctl.model.ids import CallId, new_id
-from flowctl.services import calls, sockets
+from flowctl.services.calls import calls
+from flowctl.services.calls.replies import Requester
 from flowctl.services.control import Control
-from flowctl.services.replies import Requester
+from flowctl.services.networks import sockets
 from tests.chaos import messages
 
 

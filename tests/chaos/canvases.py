@@ -10,12 +10,12 @@ from collections import Counter
 from pathlib import Path
 
 from flowctl.errors import NotFound, Unavailable
-from flowctl.model.canvas import Node
+from flowctl.model.calls.canvas import Node
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
-from flowctl.recipe.expression import read
-from flowctl.services import canvases
-from flowctl.services.calls import json_payload
+from flowctl.recipe.syntax.expression import read
+from flowctl.services.calls import canvases
+from flowctl.services.calls.calls import json_payload
 from flowctl.services.control import Control
 from tests.chaos.checker import Verdict
 from tests.chaos.runner import Producer, Trial

@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Any
 
 from flowctl.errors import PublishFailed, Unavailable
-from flowctl.model.call_queries import CallFilter
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId, RunId, new_id
-from flowctl.model.messages import Message, Outgoing
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
 from tests.chaos.checker import Verdict

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from flowctl.failpoints import POINTS
+from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId, RunId, new_id
-from flowctl.model.messages import Message, Outgoing
 from tests.chaos.checker import judge
 from tests.chaos.messages import PLUGS, STAGES, finished, recipe, results, settle
 from tests.chaos.runner import serving

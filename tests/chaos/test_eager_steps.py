@@ -12,7 +12,7 @@ import pytest
 
 from flowctl import Flow, pipeline
 from flowctl.broker.base import Depth
-from flowctl.model.call_queries import CallFilter
+from flowctl.model.calls.call_queries import CallFilter
 from tests.chaos.pairs import pair
 from tests.cluster import Cluster, until
 from tests.inbox import depth

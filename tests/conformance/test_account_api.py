@@ -9,12 +9,14 @@ from pathlib import Path
 import pytest
 from msgspec import json
 
+from flowctl.config.settings import load
 from flowctl.errors import Denied, Refused
-from flowctl.model.access import Role, Token
-from flowctl.model.queue_requests import QueueAction, QueueRequest
-from flowctl.services import accounts, change_log, locks, processors, tokens
+from flowctl.model.cluster.access import Role, Token
+from flowctl.model.cluster.queue_requests import QueueAction, QueueRequest
+from flowctl.services import change_log
+from flowctl.services.access import accounts, tokens
+from flowctl.services.cluster import locks, processors
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
 from tests import stores
 from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer

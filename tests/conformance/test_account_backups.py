@@ -8,8 +8,8 @@ from contextlib import closing
 import pytest
 
 from flowctl.errors import StateDenied
-from flowctl.model.access import Role
-from flowctl.state.message_spool import MessageSpool
+from flowctl.model.cluster.access import Role
+from flowctl.state.requests.message_spool import MessageSpool
 from tests import stores
 from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer

@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from flowctl.config.settings import load
 from flowctl.errors import Denied
-from flowctl.model.access import Role
-from flowctl.model.flow import Source, SourceKind
-from flowctl.services import processors
+from flowctl.model.cluster.access import Role
+from flowctl.model.networks.flow import Source, SourceKind
+from flowctl.services.cluster import processors
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
 from tests import stores
 from tests.accounts import OWNER, Team
 from tests.repositories import Repository

@@ -10,15 +10,18 @@ from pathlib import Path
 import pytest
 
 from flowctl.broker.rabbit.broker import RabbitBroker
-from flowctl.broker.rabbit.permissions import permissions_of
+from flowctl.broker.rabbit.management.permissions import permissions_of
+from flowctl.config.settings import load
 from flowctl.errors import BrokerDenied, StateDenied
-from flowctl.model.access import Role
+from flowctl.model.calls.messages import Payload
+from flowctl.model.cluster.access import Role
 from flowctl.model.ids import new_id
-from flowctl.services import calls, deletions, queues, sockets, trash
-from flowctl.services.calls import Payload
+from flowctl.services import deletions
+from flowctl.services.calls import calls
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
-from schedulerd.queue_requests import QueueRequests
+from flowctl.services.networks import sockets
+from flowctl.services.queues import queues, trash
+from schedulerd.queues.queue_requests import QueueRequests
 from tests import stores
 from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer

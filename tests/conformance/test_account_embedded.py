@@ -7,14 +7,16 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.config.settings import load
 from flowctl.errors import Denied, StateDenied
-from flowctl.model.access import Role
-from flowctl.model.flow import NetworkSpec, ProcessorSpec
-from flowctl.model.locks import Lock
-from flowctl.recipe.nodes import no_source
-from flowctl.services import doctor, outdated_copies, why
+from flowctl.model.cluster.access import Role
+from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
+from flowctl.model.networks.locks import Lock
+from flowctl.recipe.load.nodes import no_source
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
+from flowctl.services.maintenance import doctor
+from flowctl.services.monitoring import why
+from flowctl.services.networks import outdated_copies
 from tests import stores
 from tests.accounts import Team
 from tests.servers.postgres import PostgresServer

@@ -7,12 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.model.access import Role
-from flowctl.model.journal import Entry
+from flowctl.config.settings import load
+from flowctl.model.cluster.access import Role
+from flowctl.model.cluster.journal import Entry
 from flowctl.model.states import AgentStatus, Desired
-from flowctl.services import change_log, fleet, processors, undo
+from flowctl.services import change_log
+from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
+from flowctl.services.networks import undo
 from tests import stores
 from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer

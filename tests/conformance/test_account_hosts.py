@@ -8,11 +8,11 @@ from datetime import timedelta
 import pytest
 
 from flowctl.errors import StateDenied
-from flowctl.model.access import Role
-from flowctl.model.flow import Task
+from flowctl.model.calls.joining import Arrival, Slot
+from flowctl.model.cluster.access import Role
+from flowctl.model.cluster.log_requests import Ask
 from flowctl.model.ids import CallId
-from flowctl.model.joining import Arrival, Slot
-from flowctl.model.log_requests import Ask
+from flowctl.model.networks.flow import Task
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store
 from tests import stores

@@ -11,30 +11,24 @@ import psycopg2
 import pytest
 from msgspec import structs, to_builtins
 
-from flowctl.model.access import Right, Role
-from flowctl.model.call_queries import CallFilter
-from flowctl.model.calls import Event
-from flowctl.model.canvas import Parallel, Pipeline, Segment, Step
+from flowctl.config.settings import load
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Event
+from flowctl.model.calls.canvas import Parallel, Pipeline, Segment, Step
+from flowctl.model.calls.joining import Arrival, Slot
+from flowctl.model.calls.messages import Payload
+from flowctl.model.cluster.access import Right, Role
 from flowctl.model.ids import CallId, alone
-from flowctl.model.joining import Arrival, Slot
-from flowctl.model.locks import Lock
+from flowctl.model.networks.locks import Lock
 from flowctl.model.states import CallStatus, Desired
-from flowctl.services import (
-    call_changes,
-    calls,
-    cancellations,
-    canvases,
-    deletions,
-    networks,
-    processors,
-    queues,
-    sockets,
-    undo,
-)
-from flowctl.services import locks as locking
-from flowctl.services.calls import Payload
+from flowctl.services import deletions
+from flowctl.services.calls import calls, cancellations, canvases
+from flowctl.services.cluster import locks as locking
+from flowctl.services.cluster import processors
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
+from flowctl.services.networks import networks, sockets, undo
+from flowctl.services.queues import queues
+from flowctl.services.records import call_changes
 from tests import stores
 from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer

@@ -9,13 +9,13 @@ from pathlib import Path
 import psycopg2
 import pytest
 
+from flowctl.config.settings import load
 from flowctl.errors import FlowError, StateDenied
-from flowctl.model.access import Role
-from flowctl.model.flow import NetworkSpec, PlugSpec
+from flowctl.model.cluster.access import Role
 from flowctl.model.ids import CallId, RunId
-from flowctl.services import calls, replays
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec
+from flowctl.services.calls import calls, replays
 from flowctl.services.control import open_control
-from flowctl.settings import load
 from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
 from tests.stores import apply, call, processor, shop

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from flowctl.model.access import Role
-from flowctl.model.call_events import Mark
+from flowctl.model.calls.call_events import Mark
+from flowctl.model.cluster.access import Role
 from flowctl.state.store import Store
 from tests.accounts import Team
 from tests.servers.postgres import PostgresServer

@@ -10,17 +10,20 @@ import psycopg2
 import pytest
 from msgspec import structs
 
+from flowctl.config.settings import load
 from flowctl.errors import Conflict, Denied, InvalidInput, NotFound, Refused
-from flowctl.model.access import Account, Right, Role
-from flowctl.model.call_queries import CallFilter
-from flowctl.model.journal import Entry
-from flowctl.services import call_pages, change_log, processors, queued
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.cluster.access import Account, Right, Role
+from flowctl.model.cluster.journal import Entry
+from flowctl.services import change_log
+from flowctl.services.calls import queued
+from flowctl.services.cluster import processors
 from flowctl.services.control import current_user, open_control
-from flowctl.settings import load
-from flowctl.state import account_rules
+from flowctl.services.records import call_pages
+from flowctl.state.accounts import account_rules
+from flowctl.state.db.tables import table_name
 from flowctl.state.schema import ALL
 from flowctl.state.store import open_store
-from flowctl.state.tables import table_name
 from tests import stores
 from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer

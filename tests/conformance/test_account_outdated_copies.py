@@ -7,12 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.model.access import Role
-from flowctl.model.flow import NetworkSpec, ProcessorSpec
-from flowctl.recipe.nodes import no_source
-from flowctl.services import change_log, outdated_copies, processors, undo
+from flowctl.config.settings import load
+from flowctl.model.cluster.access import Role
+from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
+from flowctl.recipe.load.nodes import no_source
+from flowctl.services import change_log
+from flowctl.services.cluster import processors
 from flowctl.services.control import open_control
-from flowctl.settings import load
+from flowctl.services.networks import outdated_copies, undo
 from tests.accounts import Team
 from tests.servers.postgres import PostgresServer
 from tests.stores import apply, processor

@@ -11,13 +11,13 @@ from typing import cast
 import pytest
 
 from flowctl.broker.base import Broker, Depth, QueueSpec
+from flowctl.config.settings import load
 from flowctl.errors import NotFound
-from flowctl.model.access import Role
+from flowctl.model.cluster.access import Role
 from flowctl.model.ids import new_id
-from flowctl.services import queued
+from flowctl.services.calls import queued
 from flowctl.services.control import Control, LazyBroker, open_control
 from flowctl.services.requested_queues import RequestedQueues
-from flowctl.settings import load
 from tests import stores
 from tests.accounts import Team
 from tests.servers.postgres import PostgresServer

@@ -9,12 +9,12 @@ import pytest
 from msgspec import json, structs
 
 from flowctl.errors import StateDenied
-from flowctl.model.access import Right, Role
-from flowctl.model.journal import Entry, Shift
-from flowctl.model.locks import Lock
-from flowctl.model.log_requests import Ask
-from flowctl.model.queue_requests import QueueAction, QueueRequest
-from flowctl.services.logs import Filter
+from flowctl.model.cluster.access import Right, Role
+from flowctl.model.cluster.journal import Entry, Shift
+from flowctl.model.cluster.log_requests import Ask
+from flowctl.model.cluster.queue_requests import QueueAction, QueueRequest
+from flowctl.model.networks.locks import Lock
+from flowctl.services.logs.logs import Filter
 from flowctl.state.store import Store
 from tests import stores
 from tests.accounts import OWNER, Team

@@ -9,14 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.model.access import Role
-from flowctl.model.inputs import StoredInput
-from flowctl.model.messages import Failure
+from flowctl.config.settings import load
+from flowctl.model.calls.inputs import StoredInput
+from flowctl.model.calls.messages import Failure
+from flowctl.model.cluster.access import Role
 from flowctl.model.states import CallStatus
-from flowctl.services import incident_reports
 from flowctl.services.control import open_control
-from flowctl.services.incident_reports import ReportRequest
-from flowctl.settings import load
+from flowctl.services.maintenance import incident_reports
+from flowctl.services.maintenance.incident_reports import ReportRequest
 from tests import stores
 from tests.accounts import Team
 from tests.servers.postgres import PostgresServer

@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.model.access import Role
+from flowctl.config.settings import load
+from flowctl.model.cluster.access import Role
+from flowctl.model.cluster.retention import Age
 from flowctl.model.ids import CallId, alone
-from flowctl.model.retention import Age
 from flowctl.model.states import CallStatus
-from flowctl.services import retention
 from flowctl.services.control import open_control
-from flowctl.settings import load
+from flowctl.services.records import retention
 from tests import stores
 from tests.accounts import Team
 from tests.servers.postgres import PostgresServer

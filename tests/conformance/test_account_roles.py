@@ -10,20 +10,20 @@ import pytest
 from msgspec import structs
 
 from flowctl.errors import Denied
-from flowctl.model.access import Role, Token
-from flowctl.model.alerts import Alert
-from flowctl.model.canvas import Canvas, Launch, Pipeline, Step
-from flowctl.model.commits import Finished
-from flowctl.model.flow import NetworkSpec, Task
+from flowctl.model.calls.canvas import Canvas, Launch, Pipeline, Step
+from flowctl.model.calls.commits import Finished
+from flowctl.model.cluster.access import Role, Token
+from flowctl.model.cluster.alerts import Alert
+from flowctl.model.cluster.journal import Entry
+from flowctl.model.cluster.log_requests import Ask
+from flowctl.model.cluster.reports import Fire, Sample, WorkerBeat
+from flowctl.model.cluster.retention import Age
 from flowctl.model.ids import CallId, RunId
-from flowctl.model.journal import Entry
-from flowctl.model.log_requests import Ask
-from flowctl.model.reports import Fire, Sample, WorkerBeat
-from flowctl.model.retention import Age
+from flowctl.model.networks.flow import NetworkSpec, Task
 from flowctl.model.states import AgentStatus, CallStatus, DeploymentStatus, Desired, WorkerStatus
-from flowctl.recipe.diff import diff
-from flowctl.state.commit import CommitRepository
-from flowctl.state.postgres_columns import MANY_CALLS
+from flowctl.recipe.changes.diff import diff
+from flowctl.state.backends.postgres_columns import MANY_CALLS
+from flowctl.state.calls.commit import CommitRepository
 from flowctl.state.store import Store
 from tests import stores
 from tests.accounts import OWNER, Team

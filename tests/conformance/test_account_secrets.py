@@ -7,8 +7,8 @@ from collections.abc import Iterator
 import pytest
 
 from flowctl.errors import Denied, NotFound
-from flowctl.model.access import Role
-from flowctl.model.secret import Secret, SecretKey, SecretReference
+from flowctl.model.cluster.access import Role
+from flowctl.model.networks.secret import Secret, SecretKey, SecretReference
 from tests import stores
 from tests.accounts import Team
 from tests.servers.postgres import PostgresServer

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from flowctl.broker.base import Broker, QueueSpec
-from flowctl.model.messages import Outgoing
+from flowctl.model.calls.messages import Outgoing
 from tests.earlier_delays import delay_in_broker
 from tests.inbox import consuming, outgoing, publish, until_ready
 

@@ -8,12 +8,12 @@ from hypothesis import strategies as st
 
 from flowctl.broker.base import Broker, QueueSpec
 from flowctl.errors import PublishFailed
-from flowctl.model.flow import PlugSpec
+from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import new_id
-from flowctl.model.messages import Message, Outgoing
-from flowctl.model.naming import dead_queue, plug_queue, socket_queue
-from flowctl.recipe.wiring import LONGEST_QUEUE
-from schedulerd.queue_replacement import ASIDE
+from flowctl.model.networks.flow import PlugSpec
+from flowctl.model.networks.naming import dead_queue, plug_queue, socket_queue
+from flowctl.recipe.load.wiring import LONGEST_QUEUE
+from schedulerd.queues.queue_replacement import ASIDE
 from tests.inbox import Inbox, message
 
 SIZES = st.integers(10, 63) | st.just(63)

@@ -11,7 +11,7 @@ import pytest
 from flowctl.broker.base import Broker, QueueSpec
 from flowctl.broker.properties import MAX_BODY
 from flowctl.errors import PublishFailed
-from flowctl.model.messages import Gather, Message, Outgoing
+from flowctl.model.calls.messages import Gather, Message, Outgoing
 from tests.inbox import PATIENCE, consuming, depth, message, outgoing, publish, until, until_ready
 
 Name = Callable[[str], str]

@@ -9,7 +9,7 @@ import pytest
 
 from flowctl.broker.base import Broker, QueueSpec
 from flowctl.errors import NotFound, PublishFailed, QueueMismatch
-from flowctl.model.messages import Outgoing
+from flowctl.model.calls.messages import Outgoing
 from tests.inbox import Inbox, consuming, depth, message, outgoing, publish, until, until_ready
 
 Name = Callable[[str], str]

@@ -10,8 +10,8 @@ from msgspec.structs import replace
 
 from flowctl.broker.base import Broker
 from flowctl.broker.replies import MAX_BODY, read_reply, reply_message
-from flowctl.model.calls import Answer
-from flowctl.model.messages import Failure, Message, Outgoing
+from flowctl.model.calls.calls import Answer
+from flowctl.model.calls.messages import Failure, Message, Outgoing
 from flowctl.model.states import CallStatus
 from tests.inbox import PATIENCE, Inbox, consuming, message, until
 

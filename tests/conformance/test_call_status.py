@@ -14,16 +14,19 @@ from flowctl.api.access import Limits
 from flowctl.api.calls import Calls
 from flowctl.client.handles import Handle
 from flowctl.client.session import ClientSession
+from flowctl.config.settings import load
 from flowctl.errors import CallFailed, NotFound
-from flowctl.model.access import Role
-from flowctl.model.flow import NetworkSpec, Socket
+from flowctl.model.cluster.access import Role
 from flowctl.model.ids import CallId
+from flowctl.model.networks.flow import NetworkSpec, Socket
 from flowctl.model.states import CallStatus
-from flowctl.services import calls, missing_calls, networks, queued, queues, tokens
+from flowctl.services.access import tokens
+from flowctl.services.calls import calls, missing_calls, queued
+from flowctl.services.calls.replies import Requester
+from flowctl.services.calls.results import RecordedCall
 from flowctl.services.control import Control, open_control
-from flowctl.services.replies import Requester
-from flowctl.services.results import RecordedCall
-from flowctl.settings import load
+from flowctl.services.networks import networks
+from flowctl.services.queues import queues
 from flowctl.state.store import Store
 from tests import stores
 

@@ -5,12 +5,13 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.config.settings import load
 from flowctl.errors import Conflict
-from flowctl.recipe import draft as drafted
-from flowctl.services import drafts, recipes, renaming, undo
+from flowctl.recipe.editing import draft as drafted
 from flowctl.services.control import Control, open_control
-from flowctl.services.network_edits import without_processor
-from flowctl.settings import load
+from flowctl.services.editing import drafts
+from flowctl.services.networks import recipes, renaming, undo
+from flowctl.services.networks.network_edits import without_processor
 from flowctl.state.store import Store
 from tests import screen
 

@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
-from agentd.idle_queues import IdleQueues
-from agentd.inputs import Key, MessageArrived
+from agentd.machine.inputs import Key, MessageArrived
+from agentd.supervisor.idle_queues import IdleQueues
 from flowctl.broker.base import Broker, QueueSpec
 from tests.inbox import PATIENCE, consuming, depth, publish, until, until_ready
 
@@ -24,8 +24,8 @@ import os, signal, sys, threading
 from contextlib import nullcontext
 from queue import SimpleQueue
 from types import SimpleNamespace
-from agentd.idle_queues import IdleQueues
-from agentd.inputs import Key
+from agentd.supervisor.idle_queues import IdleQueues
+from agentd.machine.inputs import Key
 from flowctl.broker.connect import open_broker
 
 IdleQueues._return = lambda *_: os.kill(os.getpid(), signal.SIGKILL)

@@ -10,12 +10,15 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
+from flowctl.config.settings import load
 from flowctl.errors import Refused
-from flowctl.model.call_queries import CallFilter
-from flowctl.model.journal import Author
-from flowctl.services import applying, call_changes, change_log, locks, recipes, renaming
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.cluster.journal import Author
+from flowctl.services import change_log
+from flowctl.services.cluster import locks
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
+from flowctl.services.networks import applying, recipes, renaming
+from flowctl.services.records import call_changes
 from flowctl.state.store import open_store
 from tests import stores
 

@@ -11,28 +11,23 @@ import pytest
 from msgspec import structs
 
 from flowctl.broker.base import QueueSpec
+from flowctl.config.settings import load
 from flowctl.errors import Refused
-from flowctl.model.access import Role
-from flowctl.model.flow import NetworkSpec, PlugSpec
-from flowctl.model.journal import Author
-from flowctl.model.locks import Lock
-from flowctl.model.secret import SecretReference
+from flowctl.model.calls.messages import Payload
+from flowctl.model.cluster.access import Role
+from flowctl.model.cluster.journal import Author
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec
+from flowctl.model.networks.locks import Lock
+from flowctl.model.networks.secret import SecretReference
 from flowctl.model.states import Desired
-from flowctl.services import (
-    calls,
-    deletions,
-    locks,
-    networks,
-    processors,
-    queues,
-    recipes,
-    secret_values,
-    sockets,
-    undo,
-    why,
-)
+from flowctl.services import deletions
+from flowctl.services.access import secret_values
+from flowctl.services.calls import calls
+from flowctl.services.cluster import locks, processors
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
+from flowctl.services.monitoring import why
+from flowctl.services.networks import networks, recipes, sockets, undo
+from flowctl.services.queues import queues
 from flowctl.state.store import Store
 from tests import stores
 from tests.accounts import Team
@@ -93,7 +88,7 @@ def delete(control: Control, kind: str, name: str) -> None:
 
 
 def send(control: Control, socket: str) -> None:
-    calls.send(control, sockets.find(control, socket), [calls.Payload(body=b"1")])
+    calls.send(control, sockets.find(control, socket), [Payload(body=b"1")])
 
 
 def unplugged(spec: NetworkSpec) -> NetworkSpec:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from flowctl.model.comments import Comment
-from flowctl.state.drivers import Mode
+from flowctl.model.networks.comments import Comment
+from flowctl.state.db.drivers import Mode
 from flowctl.state.store import open_store
 from tests.stores import apply, shop
 

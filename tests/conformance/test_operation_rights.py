@@ -11,36 +11,25 @@ from typing import Any
 import pytest
 from msgspec import structs
 
+from flowctl.config.settings import load
 from flowctl.errors import Denied, NotFound, Refused
-from flowctl.model.access import RIGHTS, Right, Role
-from flowctl.model.call_queries import CallFilter
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.cluster.access import RIGHTS, Right, Role
+from flowctl.model.cluster.reports import WorkerBeat
+from flowctl.model.cluster.retention import Age
 from flowctl.model.ids import new_id
-from flowctl.model.naming import DEAD
-from flowctl.model.reports import WorkerBeat
-from flowctl.model.retention import Age
+from flowctl.model.networks.naming import DEAD
 from flowctl.model.states import AgentStatus, CallStatus, Desired, WorkerStatus
 from flowctl.presenters import kinds
-from flowctl.recipe.parse import parse
-from flowctl.services import (
-    call_changes,
-    cancellations,
-    fleet,
-    locks,
-    network_requests,
-    processors,
-    queued,
-    queues,
-    recipes,
-    renaming,
-    replays,
-    retention,
-    tokens,
-    trash,
-    undo,
-)
+from flowctl.recipe.load.parse import parse
+from flowctl.services.access import tokens
+from flowctl.services.calls import cancellations, queued, replays
+from flowctl.services.cluster import fleet, locks, processors
 from flowctl.services.control import Control, open_control
+from flowctl.services.networks import network_requests, recipes, renaming, undo
 from flowctl.services.operations import OPERATIONS, find
-from flowctl.settings import load
+from flowctl.services.queues import queues, trash
+from flowctl.services.records import call_changes, retention
 from tests import stores
 from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer

@@ -8,11 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.model.flow import NetworkSpec
-from flowctl.model.retention import Age
-from flowctl.services import networks, orphaned_queues, overview, queues, retention
+from flowctl.config.settings import load
+from flowctl.model.cluster.retention import Age
+from flowctl.model.networks.flow import NetworkSpec
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
+from flowctl.services.monitoring import overview
+from flowctl.services.networks import networks
+from flowctl.services.queues import orphaned_queues, queues
+from flowctl.services.records import retention
 from tests.stores import apply, outgoing, processor
 
 Open = Callable[[], AbstractContextManager[Control]]

@@ -9,14 +9,17 @@ from pathlib import Path
 import pytest
 
 from flowctl.broker.base import QueueSpec
+from flowctl.config.settings import load
 from flowctl.errors import Conflict, Refused
-from flowctl.model.flow import NetworkSpec, PlugSpec
-from flowctl.model.journal import Author
-from flowctl.model.naming import parked_queue
+from flowctl.model.cluster.journal import Author
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec
+from flowctl.model.networks.naming import parked_queue
 from flowctl.model.states import Desired
-from flowctl.services import change_log, locks, processors, queues, renames, renaming, undo
+from flowctl.services import change_log
+from flowctl.services.cluster import locks, processors
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
+from flowctl.services.networks import renames, renaming, undo
+from flowctl.services.queues import queues
 from tests.stores import apply, outgoing, processor
 
 COUNT = 250

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 import pytest
 
 from flowctl.errors import Denied
-from flowctl.model.access import Role
-from flowctl.model.joining import Arrival, Slot
+from flowctl.model.calls.joining import Arrival, Slot
+from flowctl.model.cluster.access import Role
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store
 from tests import stores

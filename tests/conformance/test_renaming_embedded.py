@@ -9,16 +9,19 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
+from flowctl.config.settings import load
 from flowctl.errors import Refused
-from flowctl.model.flow import NetworkSpec, PlugSpec, ProcessorSpec, SocketSpec
-from flowctl.model.joining import Arrival, Slot
-from flowctl.model.journal import Author
-from flowctl.model.naming import named_target
+from flowctl.model.calls.joining import Arrival, Slot
+from flowctl.model.cluster.journal import Author
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec, SocketSpec
+from flowctl.model.networks.naming import named_target
 from flowctl.model.states import CallStatus
-from flowctl.recipe.nodes import no_source
-from flowctl.services import change_log, locks, queues, renaming, undo
+from flowctl.recipe.load.nodes import no_source
+from flowctl.services import change_log
+from flowctl.services.cluster import locks
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
+from flowctl.services.networks import renaming, undo
+from flowctl.services.queues import queues
 from flowctl.state.store import Store
 from tests.stores import apply, call, message, outgoing, processor
 

@@ -8,13 +8,15 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
-from flowctl.model.flow import NetworkSpec, PlugSpec, ProcessorSpec, SocketSpec
-from flowctl.model.naming import named_target
-from flowctl.recipe import draft as drafted
-from flowctl.recipe.nodes import no_source
-from flowctl.services import drafts, queues, recipes, renaming, undo
+from flowctl.config.settings import load
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec, SocketSpec
+from flowctl.model.networks.naming import named_target
+from flowctl.recipe.editing import draft as drafted
+from flowctl.recipe.load.nodes import no_source
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
+from flowctl.services.editing import drafts
+from flowctl.services.networks import recipes, renaming, undo
+from flowctl.services.queues import queues
 from flowctl.state.store import Store
 from tests.stores import apply, outgoing, processor
 

@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
+from flowctl.config.settings import load
 from flowctl.errors import Denied
-from flowctl.model.access import Role
-from flowctl.model.secret import Secret
-from flowctl.services import secret_values
+from flowctl.model.cluster.access import Role
+from flowctl.model.networks.secret import Secret
+from flowctl.services.access import secret_values
 from flowctl.services.control import open_control
-from flowctl.settings import load
 from flowctl.state.store import Store
 from tests import stores
 from tests.accounts import Team

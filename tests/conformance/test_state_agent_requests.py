@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from flowctl.model.flow import AgentSpec
+from flowctl.model.networks.flow import AgentSpec
 from flowctl.model.states import AgentStatus, Desired
 from flowctl.planning.placement import plan
 from flowctl.state.store import Store

@@ -1,6 +1,6 @@
 """Alerts and their rules, on both databases: raised once, cleared once, each with an event."""
 
-from flowctl.model.alerts import Alert
+from flowctl.model.cluster.alerts import Alert
 from flowctl.state.store import Store
 from tests.stores import NOON
 

@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 import msgspec
 import pytest
 
-from flowctl.model.log_requests import Ask
+from flowctl.model.cluster.log_requests import Ask
 from flowctl.state.store import Store
 
 NOON = datetime(2026, 1, 1, 12, tzinfo=UTC)

@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 from flowctl.errors import Refused
-from flowctl.model.commits import Claim
+from flowctl.model.calls.commits import Claim
+from flowctl.model.cluster.placement import Create
+from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.ids import CallId
-from flowctl.model.placement import Create
-from flowctl.model.reports import WorkerBeat
 from flowctl.model.states import CallStatus, WorkerStatus
-from flowctl.state.message_spool import MessageSpool
+from flowctl.state.requests.message_spool import MessageSpool
 from flowctl.state.store import Store, open_store
 from tests import stores
 from tests.stores import NOON, finished, outgoing

@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import pytest
 
-from flowctl.model.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, CallFilter
+from flowctl.model.calls.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, CallFilter
 from flowctl.state.store import Store
 from tests.stores import NOON, finished, ids
 

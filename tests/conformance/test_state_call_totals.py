@@ -7,7 +7,7 @@ from collections import Counter
 import pytest
 
 from flowctl.errors import Conflict
-from flowctl.model.call_events import BATCH, Mark, unpacked
+from flowctl.model.calls.call_events import BATCH, Mark, unpacked
 from flowctl.state.store import Store
 from tests.stores import finished
 

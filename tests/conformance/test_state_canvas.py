@@ -12,10 +12,10 @@ from itertools import count
 import pytest
 from msgspec import structs
 
-from flowctl.model.call_queries import CallFilter
-from flowctl.model.canvas import Node, place_id
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.canvas import Node, place_id
+from flowctl.model.calls.messages import MOST_SENT, Outgoing
 from flowctl.model.ids import CallId
-from flowctl.model.messages import MOST_SENT, Outgoing
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store
 from tests.canvases import (

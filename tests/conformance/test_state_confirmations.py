@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
+from flowctl.model.cluster.placement import Create
+from flowctl.model.cluster.reports import Confirmation, WorkerBeat
 from flowctl.model.ids import CallId
-from flowctl.model.placement import Create
-from flowctl.model.reports import Confirmation, WorkerBeat
 from flowctl.model.states import AgentStatus, WorkerStatus
-from flowctl.state.rows import select
+from flowctl.state.db.rows import select
+from flowctl.state.db.traffic_tables import LeaseRow
 from flowctl.state.store import Store
-from flowctl.state.traffic_tables import LeaseRow
 from tests.stores import apply, beat, shop
 
 WORKER = "host.shop.parse.worker.1"

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from flowctl.errors import InvalidInput, Refused, SchemaMismatch
-from flowctl.model.messages import Failure
-from flowctl.model.retention import Age
+from flowctl.model.calls.messages import Failure
+from flowctl.model.cluster.retention import Age
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
 from tests import stores

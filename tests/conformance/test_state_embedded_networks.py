@@ -6,8 +6,8 @@ import pytest
 from msgspec import structs
 
 from flowctl.errors import Refused
-from flowctl.model.flow import NetworkSpec, PlugSpec, ProcessorSpec
-from flowctl.recipe.nodes import no_source
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec
+from flowctl.recipe.load.nodes import no_source
 from flowctl.state.store import Store
 from tests.stores import apply, processor, shop
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 
-from flowctl.model.call_queries import CallFilter
+from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.ids import CallId, RunId, alone, in_network
 from flowctl.model.states import CallStatus
-from flowctl.state.bulk_sql import insert_new
-from flowctl.state.drivers import Mode
+from flowctl.state.db.bulk_sql import insert_new
+from flowctl.state.db.drivers import Mode
 from flowctl.state.store import Store
 from tests.stores import finished
 

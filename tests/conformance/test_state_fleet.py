@@ -10,9 +10,9 @@ import pytest
 from msgspec import structs
 
 from flowctl.errors import Conflict, NotFound, Refused
-from flowctl.model.flow import AgentSpec, PlugSpec
-from flowctl.model.placement import Create, Resize, Retire
-from flowctl.model.reports import WorkerBeat
+from flowctl.model.cluster.placement import Create, Resize, Retire
+from flowctl.model.cluster.reports import WorkerBeat
+from flowctl.model.networks.flow import AgentSpec, PlugSpec
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
 from flowctl.state.store import Store, open_store
 from tests.inbox import PATIENCE

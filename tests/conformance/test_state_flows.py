@@ -8,7 +8,8 @@ import pytest
 from msgspec import structs
 
 from flowctl.errors import Conflict, InvalidInput, NotFound, Refused
-from flowctl.model.flow import (
+from flowctl.model.cluster.placement import Create
+from flowctl.model.networks.flow import (
     AgentSpec,
     Argument,
     DeploymentSpec,
@@ -18,11 +19,10 @@ from flowctl.model.flow import (
     SourceKind,
     Task,
 )
-from flowctl.model.placement import Create
-from flowctl.model.schedule import Schedule
+from flowctl.model.networks.schedule import Schedule
 from flowctl.model.states import DeploymentStatus, Desired, ProcessorStatus
 from flowctl.planning.health import Health
-from flowctl.recipe.diff import diff
+from flowctl.recipe.changes.diff import diff
 from flowctl.state.store import Store
 from tests.inbox import PATIENCE
 from tests.stores import apply, beat, finished, processor, shop

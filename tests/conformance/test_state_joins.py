@@ -11,9 +11,9 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from msgspec import structs
 
-from flowctl.model.call_queries import CallFilter
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.joining import Arrival, Slot
 from flowctl.model.ids import CallId, RunId
-from flowctl.model.joining import Arrival, Slot
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
 from tests.inbox import PATIENCE

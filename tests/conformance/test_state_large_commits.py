@@ -7,13 +7,13 @@ from typing import Any
 import pytest
 
 from flowctl.errors import InvalidInput
-from flowctl.model.commits import Claim, Finished
+from flowctl.model.calls.commits import Claim, Finished
+from flowctl.model.calls.inputs import keep
+from flowctl.model.calls.messages import Failure
 from flowctl.model.ids import CallId
-from flowctl.model.inputs import keep
-from flowctl.model.messages import Failure
 from flowctl.model.states import CallStatus
-from flowctl.state import postgres_columns
-from flowctl.state.postgres_columns import MANY_BYTES, MANY_CALLS
+from flowctl.state.backends import postgres_columns
+from flowctl.state.backends.postgres_columns import MANY_BYTES, MANY_CALLS
 from flowctl.state.store import Store
 from tests import stores
 from tests.stores import NOON, call, finished, message, outgoing

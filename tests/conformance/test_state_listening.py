@@ -9,7 +9,7 @@ from queue import Empty, SimpleQueue
 import pytest
 
 from flowctl.errors import Conflict
-from flowctl.recipe.diff import diff
+from flowctl.recipe.changes.diff import diff
 from flowctl.state.store import Store, open_store
 from tests.stores import apply, shop
 

@@ -12,7 +12,7 @@ import psycopg2
 import pytest
 
 from flowctl.errors import Conflict, Denied, InvalidInput, SchemaMismatch
-from flowctl.state.message_spool import COLUMNS
+from flowctl.state.requests.message_spool import COLUMNS
 from flowctl.state.store import Store, open_store
 from tests import stores
 from tests.servers.postgres import PostgresServer

@@ -8,10 +8,10 @@ import pytest
 from msgspec import structs
 
 from flowctl.errors import NotFound, Refused
-from flowctl.model.flow import NetworkSpec, PlugKind, PlugSpec, SocketSpec
-from flowctl.model.nodes import ProcessorType
-from flowctl.model.placement import Create
-from flowctl.recipe.diff import diff
+from flowctl.model.cluster.placement import Create
+from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec, SocketSpec
+from flowctl.model.networks.nodes import ProcessorType
+from flowctl.recipe.changes.diff import diff
 from flowctl.state.store import Store
 from tests.stores import apply, beat, processor, shop
 

@@ -7,12 +7,12 @@ from datetime import timedelta
 import pytest
 
 from flowctl.errors import NotFound
-from flowctl.model.call_queries import CallFilter
+from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import Desired
-from flowctl.state.network_scope import CONDITIONS, SHARED
+from flowctl.state.db.network_scope import CONDITIONS, SHARED
+from flowctl.state.db.tables import table_name
 from flowctl.state.schema import ALL
 from flowctl.state.store import Store
-from flowctl.state.tables import table_name
 from tests.stores import NOON, apply, finished, ids, names, shop
 
 

@@ -1,6 +1,6 @@
 """What many calls came to is read in one look, on both databases."""
 
-from flowctl.model.inputs import MOST_INPUT, Input, keep
+from flowctl.model.calls.inputs import MOST_INPUT, Input, keep
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store
 from tests.stores import call, finished, ids

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from msgspec import json
 
-from flowctl.services.remote_logs import Report
-from flowctl.state.queue_requests import QueueRequests
+from flowctl.services.logs.remote_logs import Report
+from flowctl.state.requests.queue_requests import QueueRequests
 from flowctl.state.store import Store
 from tests.stores import NOON
 

@@ -10,11 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.model.call_queries import CallFilter
+from flowctl.config.settings import load
+from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import CallStatus, Desired
-from flowctl.services import change_log, undo
+from flowctl.services import change_log
 from flowctl.services.control import open_control
-from flowctl.settings import load
+from flowctl.services.networks import undo
 from flowctl.state.store import Store, open_store
 
 RELEASED = Path(__file__).parents[1] / "released"

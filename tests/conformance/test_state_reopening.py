@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from flowctl.model.calls.joining import Arrival, Slot
+from flowctl.model.calls.messages import Failure
 from flowctl.model.ids import CallId
-from flowctl.model.joining import Arrival, Slot
-from flowctl.model.messages import Failure
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store
 from tests.stores import call, finished, message

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from flowctl.model.fleet import Resources
-from flowctl.model.placement import Create, Resize, Retire
-from flowctl.model.reservations import Offer, Reservation
+from flowctl.model.cluster.fleet import Resources
+from flowctl.model.cluster.placement import Create, Resize, Retire
+from flowctl.model.networks.reservations import Offer, Reservation
 from flowctl.model.states import AgentStatus, Desired
 from flowctl.state.store import Store
 from tests.stores import apply, beat, processor, shop

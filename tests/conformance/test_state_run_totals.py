@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from flowctl.model.calls import Call
+from flowctl.model.calls.calls import Call
 from flowctl.model.ids import RunId
 from flowctl.model.states import CallStatus
+from flowctl.render.calls.call_tables import summed
 from flowctl.state.store import Store
-from flowctl.views.call_tables import summed
 from tests.stores import NOON, call, finished
 
 

@@ -8,10 +8,10 @@ from datetime import datetime, timedelta
 import pytest
 
 from flowctl.errors import Conflict
-from flowctl.model.call_events import Mark
-from flowctl.model.calls import Event
+from flowctl.model.calls.call_events import Mark
+from flowctl.model.calls.calls import Event
+from flowctl.model.cluster.reports import Fire, Sample
 from flowctl.model.ids import CallId
-from flowctl.model.reports import Fire, Sample
 from flowctl.state.store import Store, open_store
 from tests.inbox import PATIENCE
 from tests.stores import NOON, outgoing
@@ -131,7 +131,7 @@ def test_samples_are_kept_in_order_and_expire(store: Store) -> None:
 def test_many_samples_expire_a_part_at_a_time(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("flowctl.state.rows.EXPIRE_CHUNK", 3)
+    monkeypatch.setattr("flowctl.state.db.rows.EXPIRE_CHUNK", 3)
     moments = [NOON + timedelta(seconds=number // 2) for number in range(20)]
     store.scheduling.sample(
         [Sample(at=at, kind="k", object="o", metric="m", value=1.0) for at in moments]
@@ -141,7 +141,7 @@ def test_many_samples_expire_a_part_at_a_time(
 
 
 def test_each_socket_keeps_its_last_due_time(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("flowctl.state.scheduling.KEPT_RUNS", 1)
+    monkeypatch.setattr("flowctl.state.fleet.scheduling.KEPT_RUNS", 1)
     fires = [(fire(n), outgoing(f"f{n}")) for n in range(3)]
     store.scheduling.fire([*fires, (fire(0, "shop.other.x"), outgoing("x"))], term=None)
     assert store.scheduling.expire(LATER) == 2
@@ -179,7 +179,7 @@ def test_old_events_expire(store: Store) -> None:
 
 def test_who_follows_misses_none(store: Store, state_url: str) -> None:
     """Ids are given before a commit, so a later commit may bring an earlier id."""
-    from flowctl.state.drivers import Mode
+    from flowctl.state.db.drivers import Mode
 
     other = open_store(state_url)
     inside, seen = threading.Event(), threading.Event()

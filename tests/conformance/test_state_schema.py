@@ -82,8 +82,8 @@ def test_a_newer_schema_is_refused(fresh_url: str) -> None:
 
 
 def test_the_tables_are_as_the_code_believes(store: Store) -> None:
+    from flowctl.state.db.tables import table_name
     from flowctl.state.schema import ALL
-    from flowctl.state.tables import table_name
 
     store.revision()
     dumped = {name: set(_columns(store, name)) for name in map(table_name, ALL)}
@@ -164,13 +164,13 @@ def test_a_file_that_is_no_database_is_told(tmp_path: Path) -> None:
 
 
 def _execute(store: Store, sql: str) -> None:
-    from flowctl.state.drivers import Mode
+    from flowctl.state.db.drivers import Mode
 
     store._database.run(lambda: store._database.execute(sql), Mode.WRITE)
 
 
 def _columns(store: Store, table: str) -> list[str]:
-    from flowctl.state.drivers import Mode
+    from flowctl.state.db.drivers import Mode
 
     def look() -> list[str]:
         cursor = store._database.execute(f'SELECT * FROM "{table}" LIMIT 0')

@@ -7,8 +7,8 @@ from datetime import timedelta
 import pytest
 
 from flowctl.errors import NotFound
-from flowctl.model.placement import Create
-from flowctl.model.secret import Secret, SecretKey, SecretReference
+from flowctl.model.cluster.placement import Create
+from flowctl.model.networks.secret import Secret, SecretKey, SecretReference
 from flowctl.state.store import Store
 from tests import stores
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from flowctl.model.call_events import ORPHANED, STARTED
-from flowctl.model.calls import Event
+from flowctl.model.calls.call_events import ORPHANED, STARTED
+from flowctl.model.calls.calls import Event
 from flowctl.state.store import Store
 from tests.stores import NOON
 

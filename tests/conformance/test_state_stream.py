@@ -9,9 +9,9 @@ import psycopg2
 import pytest
 from msgspec import structs
 
-from flowctl.model.call_events import Mark, parse_mark
-from flowctl.model.calls import Event
-from flowctl.model.event_documents import documents
+from flowctl.model.calls.call_events import Mark, parse_mark
+from flowctl.model.calls.calls import Event
+from flowctl.model.cluster.event_documents import documents
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
 from tests.stores import NOON, call, finished

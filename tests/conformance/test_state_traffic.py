@@ -9,11 +9,11 @@ import pytest
 from msgspec import structs
 
 from flowctl.errors import InvalidInput, NotFound, Refused
-from flowctl.model.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, CallFilter
-from flowctl.model.calls import Event
-from flowctl.model.commits import Claim, Finished, Known
+from flowctl.model.calls.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, CallFilter
+from flowctl.model.calls.calls import Event
+from flowctl.model.calls.commits import Claim, Finished, Known
+from flowctl.model.calls.messages import Failure
 from flowctl.model.ids import CallId, RunId, alone
-from flowctl.model.messages import Failure
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
 from tests.inbox import PATIENCE

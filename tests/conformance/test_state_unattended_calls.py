@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from datetime import timedelta
 
+from flowctl.model.cluster.placement import Create
+from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.ids import CallId
-from flowctl.model.placement import Create
-from flowctl.model.reports import WorkerBeat
 from flowctl.model.states import CallStatus, WorkerStatus
 from flowctl.state.store import Store
 from tests.stores import apply, beat, call, shop

@@ -11,15 +11,16 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from flowctl.config.settings import load
 from flowctl.errors import Denied, NotFound, Refused
-from flowctl.model.access import Role
-from flowctl.model.flow import ProcessorSpec
-from flowctl.model.journal import Author
-from flowctl.model.limits import Scale
+from flowctl.model.cluster.access import Role
+from flowctl.model.cluster.journal import Author
+from flowctl.model.networks.flow import ProcessorSpec
+from flowctl.model.networks.limits import Scale
 from flowctl.model.states import Desired
-from flowctl.services import locks, networks, processors, recipes, renaming, undo, versions
+from flowctl.services.cluster import locks, processors
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
+from flowctl.services.networks import networks, recipes, renaming, undo, versions
 from flowctl.state.store import Store
 from tests.accounts import Team
 from tests.conformance.test_state_released import released, released_url
@@ -116,7 +117,7 @@ def test_autoscaling_is_not_part_of_a_version(control: Control, store: Store) ->
 
 def test_changes_by_earlier_releases_are_complete(control: Control, store: Store) -> None:
     """They insert rows without the new columns, and undo without differences."""
-    from flowctl.state.drivers import Mode
+    from flowctl.state.db.drivers import Mode
 
     apply(control)
     for amount in ("2", "3", "4"):
@@ -149,10 +150,10 @@ def test_versions_have_the_names_of_their_time(control: Control) -> None:
 
 
 def test_versions_follow_a_renamed_network(control: Control, store: Store) -> None:
-    from flowctl.state.drivers import Mode
-    from flowctl.state.journal import follow_network
-    from flowctl.state.rows import update
-    from flowctl.state.tables import NetworkRow
+    from flowctl.state.db.drivers import Mode
+    from flowctl.state.db.rows import update
+    from flowctl.state.db.tables import NetworkRow
+    from flowctl.state.networks.journal import follow_network
 
     apply(control)  # before the other network of that name, and after it
     apply(control, name="till")
@@ -204,7 +205,7 @@ def test_changes_of_the_release_are_versions(
 
 
 def test_an_undo_that_the_release_recorded_is_complete(control: Control, store: Store) -> None:
-    from flowctl.state.drivers import Mode
+    from flowctl.state.db.drivers import Mode
 
     apply(control)
     processors.scale(control, "parse", "3")

@@ -10,36 +10,29 @@ from pathlib import Path
 
 import pytest
 
-from agentd.worker.timers import TimerThread
+from agentd.worker.commit.timers import TimerThread
 from flowctl.broker.base import Broker, QueueSpec
 from flowctl.broker.connect import open_broker
+from flowctl.config.settings import load
 from flowctl.errors import BrokerUnavailable, PublishFailed, Refused
-from flowctl.model.flow import Socket
+from flowctl.model.calls.messages import MOST_SENT
+from flowctl.model.cluster.reports import Confirmation
 from flowctl.model.ids import CallId, RunId
-from flowctl.model.messages import MOST_SENT
-from flowctl.model.reports import Confirmation
+from flowctl.model.networks.flow import Socket
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.presenters import kinds
-from flowctl.services import (
-    calls,
-    networks,
-    overview,
-    queued,
-    queues,
-    renames,
-    sockets,
-    trash,
-    undo,
-)
+from flowctl.services.calls import calls, queued
 from flowctl.services.control import Control, LazyBroker, open_control
-from flowctl.services.timers import CancelledTimers, Dispatcher
-from flowctl.settings import load
-from flowctl.state.bulk_sql import insert_new
-from flowctl.state.drivers import Mode
-from flowctl.state.outbox import posted
+from flowctl.services.monitoring import overview
+from flowctl.services.networks import networks, renames, sockets, undo
+from flowctl.services.queues import queues, trash
+from flowctl.services.queues.timers import CancelledTimers, Dispatcher
+from flowctl.state.calls.outbox import posted
+from flowctl.state.db.bulk_sql import insert_new
+from flowctl.state.db.drivers import Mode
 from flowctl.state.store import Store, open_store
-from schedulerd import outbox
 from schedulerd.flow_cache import FlowCache
+from schedulerd.queues import outbox
 from tests import stores
 from tests.inbox import PATIENCE, outgoing, until
 

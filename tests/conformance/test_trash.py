@@ -13,16 +13,18 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from flowctl.config.settings import load
 from flowctl.errors import Conflict, Refused
-from flowctl.model.flow import NetworkSpec
-from flowctl.model.journal import Shift
-from flowctl.model.messages import Message, Outgoing
-from flowctl.model.naming import is_trash
+from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.cluster.journal import Shift
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.model.networks.naming import is_trash
 from flowctl.presenters import kinds
 from flowctl.presenters.selection import Selection
-from flowctl.services import change_log, networks, queues, trash, undo
+from flowctl.services import change_log
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
+from flowctl.services.networks import networks, undo
+from flowctl.services.queues import queues, trash
 from tests.stores import apply, message, processor
 
 MANY = 10_000
@@ -180,9 +182,10 @@ def test_a_kill_in_between_loses_nothing(
 
 _PROGRAM = """
 import os, sys
-from flowctl.services import queues, undo
+from flowctl.services.queues import queues
+from flowctl.services.networks import undo
 from flowctl.services.control import open_control
-from flowctl.settings import load
+from flowctl.config.settings import load
 with open_control(load()) as control:
     control = control.acting("cli", "flowctl test")
     if sys.argv[1] == "purge":

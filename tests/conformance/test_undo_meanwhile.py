@@ -7,11 +7,12 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.config.settings import load
 from flowctl.errors import Conflict
 from flowctl.model.states import Desired
-from flowctl.services import processors, renames, undo
+from flowctl.services.cluster import processors
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
+from flowctl.services.networks import renames, undo
 from flowctl.state.store import Store
 from tests import stores
 

@@ -14,34 +14,27 @@ from msgspec import structs
 
 from flowctl.client.handles import Handle
 from flowctl.client.session import ClientSession
+from flowctl.config.settings import load
 from flowctl.errors import CallFailed, NotFound, Refused, TimedOut
-from flowctl.model.access import Role
-from flowctl.model.calls import Call
-from flowctl.model.canvas import Parallel, Pipeline, Step
-from flowctl.model.flow import NetworkSpec, PlugKind, PlugSpec, Socket, Track
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.canvas import Parallel, Pipeline, Step
+from flowctl.model.calls.joining import Arrival, Slot
+from flowctl.model.calls.messages import Gather, Message, Outgoing
+from flowctl.model.calls.plug_messages import ABSENT, gather_key
+from flowctl.model.cluster.access import Role
 from flowctl.model.ids import CallId, new_id
-from flowctl.model.joining import Arrival, Slot
-from flowctl.model.messages import Gather, Message, Outgoing
-from flowctl.model.plug_messages import ABSENT, gather_key
+from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec, Socket, Track
 from flowctl.model.states import CallStatus
-from flowctl.services import (
-    calls,
-    cancellations,
-    canvases,
-    missing_calls,
-    queue_contents,
-    queues,
-    renaming,
-    undo,
-)
+from flowctl.services.calls import calls, cancellations, canvases, missing_calls
+from flowctl.services.calls.replies import PendingCall, Requester, pending_of
+from flowctl.services.calls.results import RecordedCall
+from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.control import Control, open_control
-from flowctl.services.replies import PendingCall, Requester, pending_of
-from flowctl.services.results import RecordedCall
-from flowctl.services.run_progress import RunProgress
-from flowctl.settings import load
+from flowctl.services.networks import renaming, undo
+from flowctl.services.queues import queue_contents, queues
 from flowctl.state.store import Store
-from schedulerd import unrun_calls
 from schedulerd.flow_cache import FlowCache
+from schedulerd.queues import unrun_calls
 from tests import stores
 from tests.accounts import Team
 from tests.servers.postgres import PostgresServer
@@ -277,7 +270,7 @@ def test_waiting_ends_after_a_purge_that_died_before_it_recorded_the_call(
         if point == "trash.moved":
             raise SystemExit
 
-    monkeypatch.setattr("flowctl.services.trash.reach", die)
+    monkeypatch.setattr("flowctl.services.queues.trash.reach", die)
     with pytest.raises(SystemExit):
         queues.purge(control, WORK)
     assert RecordedCall(call_id).wait(control, 60).status is CallStatus.CANCELLED

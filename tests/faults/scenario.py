@@ -11,9 +11,9 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+from flowctl.config.settings import load
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
 from tests.chaos import checker, messages
 from tests.chaos.runner import serving
 from tests.cluster import PATIENCE, Daemon, until

@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
 
-from flowctl.model.call_queries import CallFilter
+from flowctl.model.calls.call_queries import CallFilter
 from tests.cluster import until
 from tests.faults import servers
 from tests.faults.hosts import fake_clock, set_clock

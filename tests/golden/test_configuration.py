@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from agentd import __main__ as agentd
-from agentd.worker_timeouts import WorkerTimeouts
-from flowctl.daemon_options import variables
-from flowctl.settings import DEFAULTS
+from agentd.execution.worker_timeouts import WorkerTimeouts
+from flowctl.config.settings import DEFAULTS
+from flowctl.process.daemon_options import variables
 from schedulerd import __main__ as schedulerd
 from schedulerd.policy import Policy
 

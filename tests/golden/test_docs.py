@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from flowctl.cli.app import COMMANDS
-from flowctl.cli.exit_codes import MEANINGS
-from flowctl.recipe.parse import parse
+from flowctl.cli.frame.exit_codes import MEANINGS
+from flowctl.recipe.load.parse import parse
 
 ROOT = Path(__file__).parents[2]
 PAGES = sorted(

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from flowctl.errors import RecipeError
-from flowctl.recipe.parse import parse
+from flowctl.recipe.load.parse import parse
 
 FOLDER = Path(__file__).parent / "recipe"
 CODE = {

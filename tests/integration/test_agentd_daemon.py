@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from flowctl.model.placement import Resize
+from flowctl.model.cluster.placement import Resize
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired
 from tests.hosts import DEPLOYMENT, PATIENCE, SPEC, Host
 from tests.servers.ports import free_port

@@ -9,24 +9,18 @@ from pathlib import Path
 import pytest
 
 from flowctl.clock import within
+from flowctl.config.settings import load
 from flowctl.errors import BrokerUnavailable
-from flowctl.model.flow import Socket
-from flowctl.services import (
-    alerts,
-    calls,
-    canvases,
-    doctor,
-    overview,
-    publishing,
-    pulse,
-    queues,
-    sockets,
-)
+from flowctl.model.networks.flow import Socket
+from flowctl.services.calls import calls, canvases, publishing
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
-from schedulerd.alerts import AlertMonitor
-from schedulerd.event_adaptors import Adaptors
+from flowctl.services.maintenance import doctor
+from flowctl.services.monitoring import alerts, overview, pulse
+from flowctl.services.networks import sockets
+from flowctl.services.queues import queues
 from schedulerd.flow_cache import FlowCache
+from schedulerd.monitoring.alerts import AlertMonitor
+from schedulerd.monitoring.event_adaptors import Adaptors
 from schedulerd.snapshot import SnapshotReader
 from tests import stores
 from tests.command import Command

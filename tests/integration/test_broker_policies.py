@@ -10,11 +10,12 @@ import pytest
 import requests
 
 from flowctl.broker.rabbit.arguments import earlier_arguments
+from flowctl.config.settings import load
 from flowctl.errors import PublishFailed
-from flowctl.model.flow import NetworkSpec
-from flowctl.services import broker_policies, calls, queues
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.services.calls import calls
 from flowctl.services.control import open_control
-from flowctl.settings import load
+from flowctl.services.queues import broker_policies, queues
 from tests.servers.rabbitmq import RabbitServer
 from tests.stores import apply, processor
 

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.services import certificates
-from flowctl.settings import Settings, load
+from flowctl.config.settings import Settings, load
+from flowctl.services.maintenance import certificates
 from tests.cluster import until
 from tests.needs import need
 from tests.servers.ports import free_port

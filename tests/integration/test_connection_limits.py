@@ -11,11 +11,11 @@ import psycopg2
 import pytest
 
 from flowctl.clock import within
+from flowctl.config.settings import load
 from flowctl.errors import StateUnavailable
 from flowctl.model.ids import new_id
-from flowctl.services import connections
+from flowctl.services.cluster import connections
 from flowctl.services.control import open_control
-from flowctl.settings import load
 from flowctl.state.store import Store, open_store
 from tests import stores
 from tests.cluster import PATIENCE, Cluster, until

@@ -13,13 +13,13 @@ from pathlib import Path
 
 import pytest
 
-from agentd.builds import BuildLog
 from agentd.containers import images
 from agentd.containers.engine import find_engine
 from agentd.containers.packages import install
+from agentd.provisioning.builds import BuildLog
 from flowctl.clock import SystemClock
 from flowctl.errors import BuildFailed
-from flowctl.model.container import Container, Pull
+from flowctl.model.networks.container import Container, Pull
 from tests import wheels
 from tests.servers.debian_packages import archive
 from tests.servers.podman import Podman

@@ -11,13 +11,13 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
-from agentd.builds import BuildLog
 from agentd.containers import interpreter
 from agentd.environments import build, prune
+from agentd.provisioning.builds import BuildLog
 from flowctl.clock import SystemClock
-from flowctl.model.container import Container
-from flowctl.model.flow import Source, SourceKind
-from flowctl.settings import load
+from flowctl.config.settings import load
+from flowctl.model.networks.container import Container
+from flowctl.model.networks.flow import Source, SourceKind
 from tests.needs import need
 from tests.playbook import assigned
 from tests.servers.podman import Podman

@@ -13,10 +13,10 @@ import psutil
 import pytest
 
 from flowctl.clock import within
+from flowctl.config.settings import load
 from flowctl.errors import StateUnavailable
-from flowctl.services import overview
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
+from flowctl.services.monitoring import overview
 from flowctl.state.store import Store, open_store
 from tests.inbox import PATIENCE
 from tests.servers.postgres import PostgresServer
@@ -28,8 +28,8 @@ FOR_EVER = 3 * PATIENCE
 @pytest.fixture
 def patient(monkeypatch: pytest.MonkeyPatch) -> None:
     """Only a deadline of the caller ends a wait for the database."""
-    monkeypatch.setattr("flowctl.state.statement_timeout.LIMIT", FOR_EVER)
-    for place in ("database", "sqlite"):
+    monkeypatch.setattr("flowctl.state.backends.statement_timeout.LIMIT", FOR_EVER)
+    for place in ("db.database", "backends.sqlite"):
         monkeypatch.setattr(f"flowctl.state.{place}.PATIENCE", FOR_EVER)
 
 

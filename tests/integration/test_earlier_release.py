@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from flowctl.errors import Refused
-from flowctl.services import earlier_release
-from flowctl.services.ssh import Shell
+from flowctl.services.hosts import earlier_release
+from flowctl.services.hosts.ssh import Shell
 from flowctl.state import schema
 from tests.first_release import ROOT, extract
 

@@ -13,7 +13,7 @@ from flowctl.broker.base import Depth, QueueSpec
 from flowctl.broker.embedded import offer_receiver, offer_sender, sessions
 from flowctl.broker.embedded.broker import EmbeddedBroker
 from flowctl.clock import within
-from flowctl.model.messages import Outgoing
+from flowctl.model.calls.messages import Outgoing
 from tests.inbox import PATIENCE, consuming, depth, message, publish, until, until_ready
 from tests.programs import Program
 

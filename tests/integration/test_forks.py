@@ -16,8 +16,8 @@ from flowctl import Flow
 from flowctl.broker.base import Broken, Delivery, QueueSpec
 from flowctl.broker.connect import open_broker
 from flowctl.broker.replies import reply_message
-from flowctl.model.call_queries import CallFilter
-from flowctl.model.calls import Answer
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Answer
 from flowctl.model.ids import new_id
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
@@ -31,7 +31,7 @@ _BEGIN = """
 import ctypes, faulthandler, os, signal, sys, threading, time
 from pathlib import Path
 from flowctl.services.control import open_control
-from flowctl.settings import load
+from flowctl.config.settings import load
 from tests.stores import finished, outgoing
 
 faulthandler.register(signal.SIGUSR1)

@@ -15,19 +15,19 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from agentd.worker import handover
-from agentd.worker.active_call import ActiveCall
-from agentd.worker.consumer import Consumer
-from agentd.worker_processes import WorkerProcesses
+from agentd.supervisor.worker_processes import WorkerProcesses
+from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.intake import handover
+from agentd.worker.intake.consumer import Consumer
 from flowctl.broker.base import QueueSpec
+from flowctl.config.settings import load
 from flowctl.errors import StateUnavailable
 from flowctl.model.ids import new_id
-from flowctl.model.naming import LEADER_QUEUE
-from flowctl.services import fleet, obstacles
+from flowctl.model.networks.naming import LEADER_QUEUE
+from flowctl.services.cluster import fleet, obstacles
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
-from schedulerd.fleet_health import AgentMonitor
-from schedulerd.leader_sign import LeaderSign
+from schedulerd.election.leader_sign import LeaderSign
+from schedulerd.fleet.fleet_health import AgentMonitor
 from schedulerd.policy import Policy
 from tests import flows
 from tests.cluster import until
@@ -81,7 +81,7 @@ def test_a_worker_without_the_database_returns_messages_only_while_a_scheduler_l
 ) -> None:
     for name, seconds in (("PAUSE_AFTER", 0.0), ("LEADER_FOR", 0.1), ("INTERVAL", 0.02)):
         monkeypatch.setattr(handover, name, seconds)
-    monkeypatch.setattr("flowctl.state.database.PATIENCE", 0.05)
+    monkeypatch.setattr("flowctl.state.db.database.PATIENCE", 0.05)
     broker, queue, received = control.broker, f"test.{new_id()[:10]}", SimpleQueue()
     broker.declare([QueueSpec(name=queue)])
     consumer = Consumer(broker, "cut off", control.clock, received.put, lambda *_: None)
@@ -130,7 +130,7 @@ def test_workers_see_their_agent_on_a_full_disk(
     assert processes.renew_heartbeat()
     heartbeat = settings.paths.run / "agentd-h1.alive"
     os.utime(heartbeat, (0, 0))
-    monkeypatch.setattr("agentd.worker_processes.write_atomically", no_space)
+    monkeypatch.setattr("agentd.supervisor.worker_processes.write_atomically", no_space)
     assert not processes.renew_heartbeat()
     assert heartbeat.stat().st_mtime > 0
 
@@ -140,7 +140,7 @@ def test_workers_see_their_agent_on_a_full_disk(
 def test_a_database_without_space_is_reported_and_loses_no_agent(
     control: Control, shared_postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("flowctl.state.database.PATIENCE", 0.05)
+    monkeypatch.setattr("flowctl.state.db.database.PATIENCE", 0.05)
     agent, lease = beat(control.store, "h1"), control.store.scheduling.acquire("test", 3600)
     assert lease is not None
     monitor = AgentMonitor(control, Policy(suspect_after=0.0, lost_after=0.0), lease.term)

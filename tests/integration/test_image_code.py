@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from flowctl.errors import InvalidInput, NotFound
-from flowctl.services import image_code
+from flowctl.services.sources import image_code
 from tests.servers.podman import PROGRAMS, Podman
 
 CODE = "print('imported')\n\ndef total(order): return order\n"

@@ -15,8 +15,8 @@ from typing import Any
 
 import pytest
 
-from agentd.worker.launch import PROGRAM
-from flowctl.services import library
+from agentd.execution.launch import PROGRAM
+from flowctl.services.editing import library
 from tests.command import Command
 from tests.library_entries import load, new_context
 from tests.web_server import reply, web_server

@@ -16,12 +16,13 @@ import pytest
 
 from flowctl.broker.base import QueueSpec
 from flowctl.broker.connect import open_broker
-from flowctl.broker.rabbit.management import RabbitAccounts
+from flowctl.broker.rabbit.management.management import RabbitAccounts
+from flowctl.config.settings import load
 from flowctl.errors import BrokerUnavailable, Denied, ForeignQueue, QueueMismatch
 from flowctl.model.ids import new_id
-from flowctl.services import connections, recipes
+from flowctl.services.cluster import connections
 from flowctl.services.control import open_control
-from flowctl.settings import load
+from flowctl.services.networks import recipes
 from tests import stores
 from tests.cluster import until
 from tests.servers.authority import Authority

@@ -14,15 +14,17 @@ import psycopg2
 import pytest
 from msgspec import structs
 
-from flowctl.broker.rabbit.management import RabbitAccounts
+from flowctl.broker.rabbit.management.management import RabbitAccounts
+from flowctl.config.settings import load
 from flowctl.errors import Conflict, Denied, Refused
-from flowctl.model.access import Role
-from flowctl.services import accounts, database, renaming
+from flowctl.model.cluster.access import Role
+from flowctl.services.access import accounts
 from flowctl.services.control import Control, open_control
-from flowctl.services.host_install import HostOutcome
-from flowctl.services.host_passwords import READY, PasswordChange
-from flowctl.settings import load
-from flowctl.state import account_roles
+from flowctl.services.hosts.host_install import HostOutcome
+from flowctl.services.hosts.host_passwords import READY, PasswordChange
+from flowctl.services.maintenance import database
+from flowctl.services.networks import renaming
+from flowctl.state.accounts import account_roles
 from tests import stores
 from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer

@@ -7,10 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.model.flow import NetworkSpec
-from flowctl.services import calls, queues
+from flowctl.config.settings import load
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.services.calls import calls
 from flowctl.services.control import open_control
-from flowctl.settings import load
+from flowctl.services.queues import queues
 from tests.stores import apply, migrate, processor
 
 pytestmark = pytest.mark.rabbit

@@ -10,9 +10,9 @@ from typing import Any
 import psycopg2
 import pytest
 
-from flowctl.model.commits import Finished
-from flowctl.state.drivers import Mode
-from flowctl.state.postgres_columns import MANY_CALLS
+from flowctl.model.calls.commits import Finished
+from flowctl.state.backends.postgres_columns import MANY_CALLS
+from flowctl.state.db.drivers import Mode
 from flowctl.state.store import Store, open_store
 from tests.canvases import done, launched, pipeline, step
 from tests.servers.postgres import PostgresServer

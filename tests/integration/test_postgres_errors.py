@@ -9,7 +9,7 @@ import pytest
 
 from flowctl.errors import FlowError, InvalidInput, Unavailable
 from flowctl.model.ids import CallId
-from flowctl.state.postgres import PostgresDriver
+from flowctl.state.backends.postgres import PostgresDriver
 from flowctl.state.store import Store, open_store
 from tests.stores import finished
 

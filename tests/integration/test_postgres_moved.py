@@ -7,7 +7,7 @@ from contextlib import closing
 import psycopg2
 import pytest
 
-from flowctl.model.calls import Event
+from flowctl.model.calls.calls import Event
 from flowctl.state.store import Store, open_store
 from tests import stores
 

@@ -20,9 +20,9 @@ from flowctl.errors import (
     StateUnavailable,
 )
 from flowctl.model.states import Desired
-from flowctl.state import database
-from flowctl.state.drivers import Mode
-from flowctl.state.rows import bump_revision
+from flowctl.state.db import database
+from flowctl.state.db.drivers import Mode
+from flowctl.state.db.rows import bump_revision
 from flowctl.state.store import Store, open_store
 from tests.servers.ports import free_port
 from tests.servers.postgres import PostgresServer
@@ -61,7 +61,7 @@ def test_a_restart_between_two_questions_is_not_noticed(
 @pytest.fixture
 def patient(monkeypatch: pytest.MonkeyPatch) -> None:
     """Give up only long after a server can have started, however slow the machine is."""
-    monkeypatch.setattr("flowctl.state.database.PATIENCE", LONG)
+    monkeypatch.setattr("flowctl.state.db.database.PATIENCE", LONG)
 
 
 @pytest.mark.usefixtures("patient")
@@ -88,7 +88,7 @@ def test_an_outage_is_told_in_time_and_ends_by_itself(
     store: Store, postgres_server: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # Long enough for a second try: the first may still hear how the server said goodbye.
-    monkeypatch.setattr("flowctl.state.database.PATIENCE", 1.5)
+    monkeypatch.setattr("flowctl.state.db.database.PATIENCE", 1.5)
     store.traffic.commit([finished("c1")])
     postgres_server.stop()
     try:
@@ -189,7 +189,7 @@ def test_a_server_that_stands_still_when_asked_for_a_lost_answer_is_left(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     apply(store, shop())
-    monkeypatch.setattr("flowctl.state.statement_timeout.LIMIT", 2.0)
+    monkeypatch.setattr("flowctl.state.backends.statement_timeout.LIMIT", 2.0)
     driver = store._database.driver
     connect, fate, made, stopped = driver.connect, driver.fate, [], []
 
@@ -314,7 +314,7 @@ def test_nothing_is_left_in_the_session(store: Store) -> None:
 
 def test_a_server_that_stands_still_is_left(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     apply(store, shop())
-    monkeypatch.setattr("flowctl.state.statement_timeout.LIMIT", 2.0)
+    monkeypatch.setattr("flowctl.state.backends.statement_timeout.LIMIT", 2.0)
 
     def backend() -> int:
         return int(store._database.execute("SELECT pg_backend_pid()").fetchone()[0])
@@ -401,7 +401,7 @@ def test_a_database_that_is_put_in_place_anew_was_only_away(
 
 
 def test_a_password_is_never_told(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("flowctl.state.database.PATIENCE", 0.0)
+    monkeypatch.setattr("flowctl.state.db.database.PATIENCE", 0.0)
     store = open_store(f"postgresql://me:s3cret-canary@127.0.0.1:{free_port()}/x")
     with pytest.raises(StateUnavailable) as caught:
         store.revision()

@@ -11,9 +11,9 @@ from typing import Any
 import psutil
 import pytest
 
-from agentd import processes
 from agentd.__main__ import PRELOADED
-from agentd.preloaded_process import PreloadedProcess
+from agentd.host import processes
+from agentd.supervisor.preloaded_process import PreloadedProcess
 from tests.cluster import has_ended, until
 
 pytestmark = pytest.mark.process

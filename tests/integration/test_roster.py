@@ -14,15 +14,23 @@ import msgspec
 import psutil
 import pytest
 
-from agentd import processes
-from agentd.daemon_actions import StartWorker
-from agentd.inputs import Adopted, BuiltEnvironment, Key, Started, StartFailed, Version, WorkerGone
-from agentd.processes import Identity
-from agentd.worker.launch import is_marked
-from agentd.worker_processes import MAX_LOG_SIZE, UNKNOWN_VERSION, WorkerProcesses
-from agentd.worker_registry import RegistryEntry, WorkerRegistry
-from flowctl import wakeup
-from flowctl.settings import Settings, load
+from agentd.execution.launch import is_marked
+from agentd.host import processes
+from agentd.host.processes import Identity
+from agentd.machine.daemon_actions import StartWorker
+from agentd.machine.inputs import (
+    Adopted,
+    BuiltEnvironment,
+    Key,
+    Started,
+    StartFailed,
+    Version,
+    WorkerGone,
+)
+from agentd.supervisor.worker_processes import MAX_LOG_SIZE, UNKNOWN_VERSION, WorkerProcesses
+from agentd.supervisor.worker_registry import RegistryEntry, WorkerRegistry
+from flowctl.config.settings import Settings, load
+from flowctl.process import wakeup
 from tests.inbox import PATIENCE, until
 from tests.playbook import assigned
 

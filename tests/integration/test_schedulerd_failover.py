@@ -17,16 +17,16 @@ from pathlib import Path
 import pytest
 
 from flowctl.broker.base import QueueSpec
+from flowctl.config.settings import load
 from flowctl.errors import Conflict
-from flowctl.model.fleet import Agent, Resources
-from flowctl.model.flow import NetworkSpec, ProcessorSpec, SocketSpec
-from flowctl.model.reports import AgentBeat
-from flowctl.model.schedule import Catchup, Schedule
+from flowctl.model.cluster.fleet import Agent, Resources
+from flowctl.model.cluster.reports import AgentBeat
+from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SocketSpec
+from flowctl.model.networks.schedule import Catchup, Schedule
 from flowctl.model.states import AgentStatus
 from flowctl.planning.placement import plan
-from flowctl.recipe.diff import diff
+from flowctl.recipe.changes.diff import diff
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
 from tests import stores
 from tests.cluster import PATIENCE, until
 from tests.fleets import SOURCE

@@ -12,13 +12,13 @@ import pytest
 
 from flowctl.broker.base import QueueSpec
 from flowctl.broker.connect import open_broker
-from flowctl.broker.rabbit.management import RabbitAccounts
+from flowctl.broker.rabbit.management.management import RabbitAccounts
+from flowctl.config.settings import load, redact
 from flowctl.errors import BrokerDenied, BrokerUnavailable, PublishFailed, StateUnavailable
 from flowctl.model.ids import new_id
-from flowctl.services.host_install import is_local
-from flowctl.settings import load, redact
-from flowctl.state.drivers import Mode
-from flowctl.state.postgres import PostgresDriver
+from flowctl.services.hosts.host_install import is_local
+from flowctl.state.backends.postgres import PostgresDriver
+from flowctl.state.db.drivers import Mode
 from flowctl.state.store import open_store
 from tests.cluster import until
 from tests.inbox import consuming, outgoing, publish
@@ -112,7 +112,9 @@ def test_a_wrong_password_is_reported_although_another_node_is_down(rabbit_url: 
 
 def test_the_management_api_is_tried_on_each_node(monkeypatch: pytest.MonkeyPatch) -> None:
     port = free_port()
-    monkeypatch.setattr("flowctl.broker.rabbit.management.PORTS", {"amqp": ("http", port)})
+    monkeypatch.setattr(
+        "flowctl.broker.rabbit.management.management.PORTS", {"amqp": ("http", port)}
+    )
     with pytest.raises(BrokerUnavailable, match=f"http://127.0.0.2:{port}"):
         RabbitAccounts("amqp://me:x@127.0.0.1:1,127.0.0.2:2/").check()
 

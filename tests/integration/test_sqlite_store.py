@@ -77,8 +77,8 @@ def test_what_a_killed_writer_was_told_is_there(store: Store, path: Path) -> Non
 def test_another_writer_is_waited_for_and_then_told(
     store: Store, path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("flowctl.state.database.PATIENCE", 0.1)
-    monkeypatch.setattr("flowctl.state.sqlite.PATIENCE", 0.1)
+    monkeypatch.setattr("flowctl.state.db.database.PATIENCE", 0.1)
+    monkeypatch.setattr("flowctl.state.backends.sqlite.PATIENCE", 0.1)
     store.close()
     other = sqlite3.connect(path, isolation_level=None)
     other.execute("BEGIN IMMEDIATE")
@@ -146,7 +146,7 @@ def _target(entry: Path) -> str:
 def test_a_commit_is_on_disk_unless_the_url_says_otherwise(
     path: Path, option: str, level: int
 ) -> None:
-    from flowctl.state.drivers import Mode
+    from flowctl.state.db.drivers import Mode
 
     store = open_store(f"sqlite:///{path}{option}")
     store.migrate()

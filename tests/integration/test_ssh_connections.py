@@ -12,10 +12,10 @@ import psutil
 import pytest
 
 from flowctl.errors import Denied, TimedOut, Unavailable
-from flowctl.services import host_install, ssh
-from flowctl.services.addresses import Address
-from flowctl.services.host_install import HostOutcome
-from flowctl.services.ssh import reach
+from flowctl.services.hosts import host_install, ssh
+from flowctl.services.hosts.addresses import Address
+from flowctl.services.hosts.host_install import HostOutcome
+from flowctl.services.hosts.ssh import reach
 from tests.cluster import PATIENCE, until
 from tests.needs import need
 from tests.servers import sshd

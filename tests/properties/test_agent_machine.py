@@ -14,7 +14,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from agentd.daemon_actions import (
+from agentd.machine.daemon_actions import (
     BuildEnvironment,
     Command,
     DeleteWorker,
@@ -25,7 +25,7 @@ from agentd.daemon_actions import (
     ReportDeployment,
     StartWorker,
 )
-from agentd.inputs import (
+from agentd.machine.inputs import (
     Adopted,
     AssignmentsRead,
     BuildFailure,
@@ -43,7 +43,7 @@ from agentd.inputs import (
     WorkerGone,
     WorkerReport,
 )
-from agentd.machine import Machine
+from agentd.machine.machine import Machine
 from flowctl.model.states import DeploymentStatus, Desired, WorkerStatus
 from tests.playbook import assigned
 

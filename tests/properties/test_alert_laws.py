@@ -5,7 +5,7 @@ from itertools import pairwise
 from hypothesis import given
 from hypothesis import strategies as st
 
-from flowctl.model.alerts import Rule
+from flowctl.model.cluster.alerts import Rule
 from flowctl.planning.alerts import (
     Key,
     add_measurement,

@@ -11,16 +11,16 @@ from pika import BasicProperties, frame
 from pika.spec import Basic
 
 from flowctl.broker.properties import to_properties
-from flowctl.broker.rabbit.codec import (
+from flowctl.broker.rabbit.amqp.codec import (
     SMALL,
     decode_delivery,
     encode_properties,
     encode_publish,
     encode_route,
 )
-from flowctl.broker.rabbit.fields import read_properties
-from flowctl.broker.rabbit.wire import header_of
-from flowctl.model.messages import Message
+from flowctl.broker.rabbit.amqp.fields import read_properties
+from flowctl.broker.rabbit.amqp.wire import header_of
+from flowctl.model.calls.messages import Message
 from tests.properties.test_message_properties import messages
 
 short = st.text(st.characters(exclude_categories=["Cs"]), max_size=60)

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from flowctl.model.canvas import Funnel, Node, Parallel, Pipeline, Segment, Step
+from flowctl.model.calls.canvas import Funnel, Node, Parallel, Pipeline, Segment, Step
 from flowctl.model.states import TERMINAL
 from flowctl.state.store import Store, open_store
 from tests.canvases import FUNCTIONS, expected, launched, play, value_of

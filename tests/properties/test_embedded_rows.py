@@ -21,8 +21,8 @@ from flowctl.broker.embedded.file import open_file
 from flowctl.broker.embedded.rows import NewMessage, Transaction
 from flowctl.broker.embedded.wire import pack, unpack
 from flowctl.errors import NotFound, PublishFailed
+from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId, RunId
-from flowctl.model.messages import Message, Outgoing
 from tests.earlier_delays import insert_delayed
 
 SPECS = {

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from flowctl.broker.properties import PREFIX, from_properties, salvage, to_properties
 from flowctl.errors import Malformed
-from flowctl.model.messages import Gather, Message
+from flowctl.model.calls.messages import Gather, Message
 
 text = st.text(st.characters(exclude_categories=["Cs"], exclude_characters="\0"), max_size=40)
 name = st.text(

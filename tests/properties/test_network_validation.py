@@ -9,11 +9,11 @@ from hypothesis import given, settings
 from msgspec import structs
 
 from flowctl.errors import RecipeError
-from flowctl.model.flow import NetworkSpec, PlugSpec, ProcessorSpec, SocketSpec
-from flowctl.model.schedule import Schedule
-from flowctl.recipe.dump import dump
-from flowctl.recipe.parse import LARGEST, parse
-from flowctl.recipe.validate import validate
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec, SocketSpec
+from flowctl.model.networks.schedule import Schedule
+from flowctl.recipe.load.dump import dump
+from flowctl.recipe.load.parse import LARGEST, parse
+from flowctl.recipe.load.validate import validate
 from tests.properties.test_recipe_roundtrip import networks
 from tests.stores import processor, shop
 

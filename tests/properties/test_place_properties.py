@@ -9,10 +9,10 @@ import msgspec
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from flowctl.model.fleet import Resources
-from flowctl.model.limits import Scale
-from flowctl.model.placement import Create, Resize, Retire
-from flowctl.model.reservations import Offer, Reservation
+from flowctl.model.cluster.fleet import Resources
+from flowctl.model.cluster.placement import Create, Resize, Retire
+from flowctl.model.networks.limits import Scale
+from flowctl.model.networks.reservations import Offer, Reservation
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired
 from flowctl.planning.desired_concurrency import is_eligible, target_concurrency
 from flowctl.planning.free_capacity import takes_new

@@ -10,7 +10,8 @@ from hypothesis import strategies as st
 from msgspec import structs
 
 from flowctl.errors import RecipeError
-from flowctl.model.flow import (
+from flowctl.model.cluster.journal import DesiredState
+from flowctl.model.networks.flow import (
     AgentSpec,
     DeploymentSpec,
     Join,
@@ -24,18 +25,17 @@ from flowctl.model.flow import (
     SourceKind,
     Track,
 )
-from flowctl.model.journal import DesiredState
-from flowctl.model.limits import QueueLimits, Rate, RateScope, Retry, Scale
-from flowctl.model.naming import plug_name
-from flowctl.model.nodes import SOURCELESS, Inline, InlineKind, ProcessorType
-from flowctl.model.schedule import Catchup, Schedule
-from flowctl.recipe.build import in_order
-from flowctl.recipe.diff import diff, differences, revert
-from flowctl.recipe.dump import dump
-from flowctl.recipe.nodes import no_source
-from flowctl.recipe.parse import parse
-from flowctl.recipe.read import json_text
-from flowctl.recipe.units import (
+from flowctl.model.networks.limits import QueueLimits, Rate, RateScope, Retry, Scale
+from flowctl.model.networks.naming import plug_name
+from flowctl.model.networks.nodes import SOURCELESS, Inline, InlineKind, ProcessorType
+from flowctl.model.networks.schedule import Catchup, Schedule
+from flowctl.recipe.changes.diff import diff, differences, revert
+from flowctl.recipe.load.build import in_order
+from flowctl.recipe.load.dump import dump
+from flowctl.recipe.load.nodes import no_source
+from flowctl.recipe.load.parse import parse
+from flowctl.recipe.load.read import json_text
+from flowctl.recipe.syntax.units import (
     LONGEST,
     duration_text,
     parse_duration,

@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 
-from flowctl.model.schedule import Catchup, Schedule
+from flowctl.model.networks.schedule import Catchup, Schedule
 from flowctl.planning.schedule import next_due, times_to_fire
 
 NEW_YEAR = datetime(2026, 1, 1, tzinfo=UTC)

@@ -12,10 +12,10 @@ from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 
-from flowctl.model.call_queries import CallFilter
-from flowctl.model.commits import Claim, Finished
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.commits import Claim, Finished
+from flowctl.model.calls.messages import Outgoing
 from flowctl.model.ids import CallId
-from flowctl.model.messages import Outgoing
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.store import Store, open_store
 from tests.stores import NOON, call, finished, message, migrate, outgoing

@@ -11,23 +11,18 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from flowctl.broker.base import QueueSpec
+from flowctl.config.settings import load
 from flowctl.errors import Conflict, FlowError, Refused
-from flowctl.model.flow import DeploymentSpec, NetworkSpec, PlugSpec
-from flowctl.model.journal import Author, DesiredState
-from flowctl.model.nodes import ProcessorType
+from flowctl.model.cluster.journal import Author, DesiredState
+from flowctl.model.networks.flow import DeploymentSpec, NetworkSpec, PlugSpec
+from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.states import Desired
-from flowctl.services import (
-    change_log,
-    gates_and_data,
-    network_edits,
-    networks,
-    processors,
-    queues,
-    recipes,
-    undo,
-)
+from flowctl.services import change_log
+from flowctl.services.calls import gates_and_data
+from flowctl.services.cluster import processors
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
+from flowctl.services.networks import network_edits, networks, recipes, undo
+from flowctl.services.queues import queues
 from tests.stores import apply, beat, empty, outgoing, processor, shop
 
 Act = tuple[str, str]
@@ -83,7 +78,7 @@ def _variant(control: Control, name: str) -> None:
 
 
 def _serve(control: Control, name: str) -> None:
-    from flowctl.services import fleet
+    from flowctl.services.cluster import fleet
 
     wanted = {"parse": Desired.PAUSED, "store": Desired.RUNNING, "extra": Desired.STOPPED}[name]
     fleet.request_agent(control, "h1", wanted)
@@ -234,8 +229,8 @@ def test_what_holds_for_good_hides_what_was_before_it(base: Control) -> None:
 
 
 def test_code_that_was_replaced_comes_back(base: Control) -> None:
-    from flowctl.model.flow import Task
-    from flowctl.services import sockets
+    from flowctl.model.networks.flow import Task
+    from flowctl.services.networks import sockets
 
     begin(base)
     task = Task(name="rows", processor="parse", module="shop.work")

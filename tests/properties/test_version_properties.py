@@ -9,9 +9,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from flowctl.errors import FlowError, NotFound
-from flowctl.model.flow import NetworkSpec
-from flowctl.services import undo, versions
+from flowctl.model.networks.flow import NetworkSpec
 from flowctl.services.control import Control
+from flowctl.services.networks import undo, versions
 from tests.properties.test_undo_properties import ACTS, Act, base, begin, do, me
 
 __all__ = ["base"]  # a fixture

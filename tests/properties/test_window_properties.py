@@ -8,9 +8,9 @@ from hypothesis import strategies as st
 from flowctl.graph.cursor import Item
 from flowctl.graph.layout import Box
 from flowctl.graph.picture import Options, draw
-from flowctl.tui.graph_rendering import Scene, compose
-from flowctl.views.lines import Span
-from flowctl.views.tones import Tone
+from flowctl.render.basics.lines import Span
+from flowctl.render.basics.tones import Tone
+from flowctl.tui.graph.graph_rendering import Scene, compose
 from tests.drawings import graph, overlay
 
 NAMES = "abcdefgh"

@@ -15,15 +15,15 @@ from typing import Any
 import typer
 
 import flowctl
-from agentd.worker_timeouts import WorkerTimeouts
+from agentd.execution.worker_timeouts import WorkerTimeouts
 from flowctl import authoring
-from flowctl.cli import exit_codes as codes
 from flowctl.cli.app import app
-from flowctl.cli.explain import _keys
-from flowctl.cli.lazy import LazyGroup, load
-from flowctl.daemon_options import variables as daemon_variables
-from flowctl.recipe.schema import describe
-from flowctl.settings import DEFAULTS
+from flowctl.cli.commands.explain import _keys
+from flowctl.cli.frame import exit_codes as codes
+from flowctl.cli.frame.lazy import LazyGroup, load
+from flowctl.config.settings import DEFAULTS
+from flowctl.process.daemon_options import variables as daemon_variables
+from flowctl.recipe.syntax.schema import describe
 from schedulerd.policy import Policy
 
 ROOT = Path(__file__).parents[2]

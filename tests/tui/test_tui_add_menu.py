@@ -7,12 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.model.flow import NetworkSpec, SourceKind
-from flowctl.model.library import origin
-from flowctl.model.nodes import ProcessorType
-from flowctl.services import library, recipes
-from flowctl.tui.targets import Target
-from flowctl.tui.view_history import ViewPlace
+from flowctl.model.networks.flow import NetworkSpec, SourceKind
+from flowctl.model.networks.library import origin
+from flowctl.model.networks.nodes import ProcessorType
+from flowctl.services.editing import library
+from flowctl.services.networks import recipes
+from flowctl.tui.core.targets import Target
+from flowctl.tui.core.view_history import ViewPlace
 from tests import screen
 from tests.screen import Home, Screen
 from tests.tui.test_tui_network_editor import opened

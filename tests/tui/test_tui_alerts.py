@@ -1,6 +1,6 @@
 """Alerts: a badge wherever one is, the news once, the pulse, and a way to what they are about."""
 
-from flowctl.model.alerts import Alert
+from flowctl.model.cluster.alerts import Alert
 from flowctl.tui.app import CockpitOptions
 from tests.screen import Home, Screen
 

@@ -8,7 +8,7 @@ import pytest
 
 import flowctl
 from flowctl.tui.app import CockpitOptions
-from flowctl.tui.themes import to_ascii
+from flowctl.tui.widgets.themes import to_ascii
 from tests import shopfloor
 from tests.screen import Home, Screen
 

@@ -1,10 +1,10 @@
 """The bars: where room is short, one still sees where one is."""
 
-from flowctl.tui.background_reads import Link
-from flowctl.tui.bars import State, bottom, top
-from flowctl.tui.messages import Notice
-from flowctl.views.lines import Span
-from flowctl.views.tones import Tone
+from flowctl.render.basics.lines import Span
+from flowctl.render.basics.tones import Tone
+from flowctl.tui.core.background_reads import Link
+from flowctl.tui.core.bars import State, bottom, top
+from flowctl.tui.core.messages import Notice
 from tests.stores import NOON
 
 TRAIL = ("calls", "call cd0c77d3e6d9", "call cd0c77d3e6d9 trace")

@@ -4,10 +4,11 @@ from datetime import timedelta
 
 import pytest
 
-from flowctl.model.inputs import keep
-from flowctl.model.messages import Failure
+from flowctl.model.calls.inputs import keep
+from flowctl.model.calls.messages import Failure
 from flowctl.model.states import CallStatus
-from flowctl.services import queues, replays
+from flowctl.services.calls import replays
+from flowctl.services.queues import queues
 from tests import stores
 from tests.screen import Home, Screen
 

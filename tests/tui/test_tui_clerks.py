@@ -6,7 +6,7 @@ import weakref
 from contextlib import nullcontext
 
 from flowctl.services.control import Control
-from flowctl.tui.background_reads import ThreadPool
+from flowctl.tui.core.background_reads import ThreadPool
 from tests.inbox import until
 from tests.screen import PATIENCE, Home
 

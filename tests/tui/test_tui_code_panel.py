@@ -1,9 +1,9 @@
 """The panel for code: what is typed and pasted is what it returns."""
 
-from flowctl.tui import code_highlighting
-from flowctl.tui.code_highlighting import highlighted
-from flowctl.tui.code_panel import CodePanel
-from flowctl.views.tones import Tone
+from flowctl.render.basics.tones import Tone
+from flowctl.tui.widgets import code_highlighting
+from flowctl.tui.widgets.code_highlighting import highlighted
+from flowctl.tui.widgets.code_panel import CodePanel
 from tests.screen import Home, Screen
 
 

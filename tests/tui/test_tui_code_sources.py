@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from flowctl.errors import InvalidInput, NotFound
-from flowctl.model.flow import Source, SourceKind
-from flowctl.services import processors
-from flowctl.services.git_code import Repository
+from flowctl.model.networks.flow import Source, SourceKind
+from flowctl.services.cluster import processors
+from flowctl.services.sources.git_code import Repository
 from tests.screen import Home, Screen
 from tests.tui.test_tui_network_editor import opened
 

@@ -5,8 +5,17 @@ from dataclasses import replace
 import pytest
 
 from flowctl.errors import InvalidInput
-from flowctl.services import processors
-from flowctl.tui.commands import Change, CockpitCommand, Look, Open, Shell, Words, complete, parse
+from flowctl.services.cluster import processors
+from flowctl.tui.commands.commands import (
+    Change,
+    CockpitCommand,
+    Look,
+    Open,
+    Shell,
+    Words,
+    complete,
+    parse,
+)
 from tests.screen import Home, Screen
 
 WORDS = Words(

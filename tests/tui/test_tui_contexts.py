@@ -6,13 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.contexts import Context
+from flowctl.config.contexts import Context
+from flowctl.config.settings import load
 from flowctl.errors import Misconfigured
-from flowctl.services import contexts, processors
+from flowctl.services.access import contexts
+from flowctl.services.cluster import processors
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
-from flowctl.tui.background_reads import Link
-from flowctl.tui.switch_context import in_shell
+from flowctl.tui.commands.switch_context import in_shell
+from flowctl.tui.core.background_reads import Link
 from tests import screen
 from tests.screen import Home, Screen
 from tests.servers.ports import free_port

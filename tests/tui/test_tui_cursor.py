@@ -3,8 +3,8 @@
 import pytest
 
 from flowctl.model.states import AgentStatus
-from flowctl.tui.outline import Outline
-from flowctl.tui.textview import TextView
+from flowctl.tui.core.textview import TextView
+from flowctl.tui.views.outline import Outline
 from flowctl.tui.views.pulse import PulseView
 from tests import shopfloor, stores
 from tests.screen import Home, Screen

@@ -3,7 +3,7 @@
 from typing import Any
 
 from flowctl.graph.cursor import Item
-from flowctl.services import recipes
+from flowctl.services.networks import recipes
 from flowctl.tui.views.graph import Graph
 from tests import screen
 from tests.screen import Home, Screen

@@ -5,7 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 from flowctl.graph.cursor import Item
-from flowctl.services import processors, recipes
+from flowctl.services.cluster import processors
+from flowctl.services.networks import recipes
 from tests.screen import Home, Screen
 from tests.tui.test_tui_network_editor import opened, view
 

@@ -8,8 +8,10 @@ from typing import Any
 import pytest
 
 from flowctl.graph.cursor import Item
-from flowctl.model.flow import Join
-from flowctl.services import processors, queues, recipes
+from flowctl.model.networks.flow import Join
+from flowctl.services.cluster import processors
+from flowctl.services.networks import recipes
+from flowctl.services.queues import queues
 from flowctl.tui.views.graph import Graph
 from tests import screen as screens
 from tests import stores

@@ -9,9 +9,10 @@ import pytest
 from msgspec.structs import replace
 
 from flowctl.graph.cursor import Item
-from flowctl.recipe import draft as drafted
-from flowctl.services import processors, recipes, renaming
-from flowctl.services.draft_store import DraftStore, folder_of
+from flowctl.recipe.editing import draft as drafted
+from flowctl.services.cluster import processors
+from flowctl.services.editing.draft_store import DraftStore, folder_of
+from flowctl.services.networks import recipes, renaming
 from flowctl.tui.app import CockpitOptions
 from tests.screen import PATIENCE, Home, Screen, shop
 from tests.tui.test_tui_network_editor import TOTAL, add, editor, opened, view

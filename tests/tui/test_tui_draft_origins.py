@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from flowctl.graph.cursor import Item
-from flowctl.services import processors, recipes, versions
+from flowctl.services.cluster import processors
+from flowctl.services.networks import recipes, versions
 from tests.screen import Home, Screen, shop
 from tests.tui.test_tui_network_editor import opened, view
 

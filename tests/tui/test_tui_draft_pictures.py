@@ -8,13 +8,13 @@ from typing import Any
 from msgspec.structs import replace
 
 from flowctl.graph.build import VertexKind
-from flowctl.model.flow import Topology
-from flowctl.model.topology import topology_of
-from flowctl.recipe.draft import Draft
-from flowctl.services.flow_graphs import GraphSelection, graph
-from flowctl.tui import drafted_graph
-from flowctl.tui.drafted_view import DraftedView
-from flowctl.tui.graph_zoom import Zoom
+from flowctl.model.networks.flow import Topology
+from flowctl.model.networks.topology import topology_of
+from flowctl.recipe.editing.draft import Draft
+from flowctl.services.monitoring.flow_graphs import GraphSelection, graph
+from flowctl.tui.graph import drafted_graph
+from flowctl.tui.graph.drafted_view import DraftedView
+from flowctl.tui.graph.graph_zoom import Zoom
 from tests import screen
 from tests.screen import Home, Screen
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from flowctl.services import processors
+from flowctl.services.cluster import processors
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.views.events import EventList
 from tests import shopfloor

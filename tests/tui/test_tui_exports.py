@@ -5,8 +5,8 @@ import json
 import stat
 from pathlib import Path
 
-from flowctl.tui.clipboard import hand_over, native
-from flowctl.tui.input_history import MOST, InputHistory
+from flowctl.tui.commands.clipboard import hand_over, native
+from flowctl.tui.core.input_history import MOST, InputHistory
 from tests.screen import Home, Screen
 
 

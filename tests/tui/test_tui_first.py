@@ -2,9 +2,9 @@
 
 from textual import events
 
-from flowctl.services import processors
+from flowctl.render.basics.lines import line
+from flowctl.services.cluster import processors
 from flowctl.tui.app import CockpitOptions
-from flowctl.views.lines import line
 from tests.screen import Home, Screen
 
 

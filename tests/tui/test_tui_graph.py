@@ -10,14 +10,16 @@ import pytest
 from flowctl.graph.cursor import Item, Side
 from flowctl.graph.glyphs import ASCII, UNICODE
 from flowctl.graph.layout import Orient
+from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import new_id
-from flowctl.model.messages import Message, Outgoing
 from flowctl.model.states import CallStatus
-from flowctl.services import networks, processors, queues
+from flowctl.services.cluster import processors
+from flowctl.services.networks import networks
+from flowctl.services.queues import queues
 from flowctl.tui.app import CockpitOptions
-from flowctl.tui.graph_rendering import DOUBLE, HEAVY
-from flowctl.tui.graph_zoom import Zoom
-from flowctl.tui.graphview import GraphView
+from flowctl.tui.graph.graph_rendering import DOUBLE, HEAVY
+from flowctl.tui.graph.graph_zoom import Zoom
+from flowctl.tui.graph.graphview import GraphView
 from tests import stores
 from tests.drawings import R1
 from tests.picture import Reader

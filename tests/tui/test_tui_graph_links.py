@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from flowctl.graph.cursor import Item
-from flowctl.tui.targets import Target
+from flowctl.tui.core.targets import Target
 from flowctl.tui.views.graph import Graph
 from tests.screen import PLAIN, Home, Screen, shop
 

@@ -7,8 +7,8 @@ from itertools import pairwise
 
 import pytest
 
-from flowctl.tui import view_history
-from flowctl.tui.view_history import History, ViewPlace
+from flowctl.tui.core import view_history
+from flowctl.tui.core.view_history import History, ViewPlace
 from tests.growth import Afternoon, grown, hire, kept, watch
 from tests.screen import Home, Screen
 

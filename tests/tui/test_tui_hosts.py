@@ -3,7 +3,7 @@
 import pytest
 
 from flowctl.model.states import AgentStatus
-from flowctl.services import fleet
+from flowctl.services.cluster import fleet
 from flowctl.tui.app import CockpitOptions
 from tests import shopfloor
 from tests.screen import Home, Screen

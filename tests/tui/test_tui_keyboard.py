@@ -7,8 +7,8 @@ from textual import events
 from textual.drivers.headless_driver import HeadlessDriver
 from textual.drivers.linux_driver import LinuxDriver
 
-from flowctl.tui.keyboard import Keyboard, attach
 from flowctl.tui.main_screen import name_of
+from flowctl.tui.widgets.keyboard import Keyboard, attach
 
 
 def typed(*pieces: str) -> list[str]:

@@ -4,29 +4,29 @@ import re
 
 import pytest
 
+from flowctl.render.basics.kinds import KINDS
 from flowctl.services.operations import Danger
-from flowctl.tui import keymap
-from flowctl.tui.action_runner import ActionRunner
-from flowctl.tui.actions import Action, Group
-from flowctl.tui.add_menu import AddMenu
 from flowctl.tui.app import registry
-from flowctl.tui.command_line import CommandLine
-from flowctl.tui.draft_copies import DraftCopies
-from flowctl.tui.editing import ObjectEditor
-from flowctl.tui.library_saving import LibrarySaving
+from flowctl.tui.commands.action_runner import ActionRunner
+from flowctl.tui.commands.command_line import CommandLine
+from flowctl.tui.commands.editing import ObjectEditor
+from flowctl.tui.commands.navigation import Navigation
+from flowctl.tui.commands.split_view import SplitView
+from flowctl.tui.core import keymap
+from flowctl.tui.core.actions import Action, Group
+from flowctl.tui.core.targets import Target
+from flowctl.tui.editor.add_menu import AddMenu
+from flowctl.tui.editor.draft_copies import DraftCopies
+from flowctl.tui.editor.library_saving import LibrarySaving
+from flowctl.tui.editor.message_sender import MessageSender
+from flowctl.tui.editor.network_editor import NetworkEditor
+from flowctl.tui.editor.plug_menu import PlugMenu
+from flowctl.tui.editor.processor_editor import ProcessorEditor
+from flowctl.tui.editor.settings_editor import SettingsEditor
+from flowctl.tui.editor.trial_runner import TrialRunner
 from flowctl.tui.main_screen import MainScreen
-from flowctl.tui.message_sender import MessageSender
-from flowctl.tui.navigation import Navigation
-from flowctl.tui.network_editor import NetworkEditor
-from flowctl.tui.plug_menu import PlugMenu
-from flowctl.tui.processor_editor import ProcessorEditor
-from flowctl.tui.settings_editor import SettingsEditor
-from flowctl.tui.split_view import SplitView
-from flowctl.tui.targets import Target
-from flowctl.tui.trial_runner import TrialRunner
 from flowctl.tui.views import VIEWS
 from flowctl.tui.views.graph import Graph
-from flowctl.views.kinds import KINDS
 
 REGISTRY = registry()
 KINDS_AND_NONE = ["", *KINDS]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from flowctl.graph.cursor import Item
-from flowctl.services import library
+from flowctl.services.editing import library
 from tests.screen import Home, Screen
 from tests.tui.test_tui_network_editor import opened, view
 

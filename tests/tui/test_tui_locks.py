@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from flowctl.model.journal import Author
-from flowctl.services import locks, processors
+from flowctl.model.cluster.journal import Author
+from flowctl.services.cluster import locks, processors
 from tests.screen import Home, Screen
 
 

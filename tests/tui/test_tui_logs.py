@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.services.log_tail import Tail
-from flowctl.services.logs import Filter
-from flowctl.tui.scroll import Scroll
+from flowctl.services.logs.log_tail import Tail
+from flowctl.services.logs.logs import Filter
 from flowctl.tui.views.logs import Logs
+from flowctl.tui.widgets.scroll import Scroll
 from tests import shopfloor
 from tests.screen import Home, Screen
 

@@ -1,7 +1,7 @@
 """The menu: everything one can go to, themes that are tried on, and whether anything may be changed."""
 
 from flowctl.tui.app import CockpitOptions
-from flowctl.tui.themes import THEMES
+from flowctl.tui.widgets.themes import THEMES
 from tests.screen import Home, Screen
 
 

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from flowctl.services import queues
+from flowctl.services.queues import queues
 from tests import stores
 from tests.screen import Home, Screen
 

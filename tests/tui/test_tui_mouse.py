@@ -2,9 +2,9 @@
 
 import pytest
 
-from flowctl.tui.bar_clicks import at, key_at, way_at
-from flowctl.views.lines import Span
-from flowctl.views.tones import Tone
+from flowctl.render.basics.lines import Span
+from flowctl.render.basics.tones import Tone
+from flowctl.tui.commands.bar_clicks import at, key_at, way_at
 from tests import shopfloor
 from tests.screen import Home, Screen
 

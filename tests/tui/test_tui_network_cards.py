@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from flowctl.graph.cursor import Item
-from flowctl.services import queues
+from flowctl.services.queues import queues
 from flowctl.tui.views.graph import Graph
 from tests.screen import Home, Screen, shop
 

@@ -7,13 +7,14 @@ from typing import Any
 import pytest
 
 from flowctl.graph.cursor import Item
-from flowctl.model.access import Role, Token
-from flowctl.services import processors, recipes
+from flowctl.model.cluster.access import Role, Token
+from flowctl.render.basics.lines import line
+from flowctl.services.cluster import processors
 from flowctl.services.control import Control
+from flowctl.services.networks import recipes
 from flowctl.tui.app import CockpitOptions
-from flowctl.tui.helping import sifted
+from flowctl.tui.commands.helping import sifted
 from flowctl.tui.views.graph import Graph
-from flowctl.views.lines import line
 from tests import screen
 from tests.screen import Home, Screen
 from tests.stores import NOON

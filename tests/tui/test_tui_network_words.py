@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from flowctl.tui.commands import Change, Shell, Words, parse
+from flowctl.tui.commands.commands import Change, Shell, Words, parse
 
 BOTH = frozenset({"processor", "network"})
 WORDS = Words(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from flowctl.graph.cursor import Item
-from flowctl.model.naming import plug_name
+from flowctl.model.networks.naming import plug_name
 from tests.screen import Home, Screen
 from tests.tui.test_tui_network_editor import opened, view
 

@@ -10,11 +10,11 @@ from queue import Queue
 import aiohttp
 
 from flowctl.cli.app import COMMANDS
-from flowctl.services import queues
+from flowctl.render.basics.tones import Tone
+from flowctl.services.queues import queues
 from flowctl.tui.app import CockpitOptions
-from flowctl.tui.background_reads import Reading
-from flowctl.tui.programs import Execution, answer
-from flowctl.views.tones import Tone
+from flowctl.tui.core.background_reads import Reading
+from flowctl.tui.core.programs import Execution, answer
 from tests.screen import PATIENCE, Home, Screen
 from tests.tui.test_tui_web import read_until, served
 

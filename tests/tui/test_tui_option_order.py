@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from flowctl.tui.helping import sifted
-from flowctl.views.lines import line
+from flowctl.render.basics.lines import line
+from flowctl.tui.commands.helping import sifted
 
 
 def test_equal_matches_keep_their_order() -> None:

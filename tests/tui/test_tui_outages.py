@@ -10,8 +10,8 @@ import pytest
 
 from flowctl.errors import FlowError, OutcomeUnknown, Refused, StateUnavailable
 from flowctl.services.control import Control, open_control
-from flowctl.tui import confirmation
-from flowctl.tui.background_reads import Link
+from flowctl.tui.core import confirmation
+from flowctl.tui.core.background_reads import Link
 from tests.screen import PATIENCE, Home, Screen
 
 

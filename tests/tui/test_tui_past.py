@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 
-from flowctl.formatting import clock_time
-from flowctl.services import operations, processors
+from flowctl.services import operations
+from flowctl.services.cluster import processors
+from flowctl.text.formatting import clock_time
 from tests.screen import Home, Screen
 from tests.tui.test_tui_graph import opened
 

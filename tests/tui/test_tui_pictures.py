@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 from rich.segment import Segment
 
-from flowctl.model.alerts import Alert
+from flowctl.model.cluster.alerts import Alert
 from flowctl.tui.app import CockpitOptions
-from flowctl.tui.view_history import History, ViewPlace
+from flowctl.tui.core.view_history import History, ViewPlace
 from flowctl.tui.views import VIEWS
 from tests import screen, screens, shopfloor, svg
 from tests.screen import Home, Screen

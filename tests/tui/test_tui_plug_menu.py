@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from flowctl.graph.cursor import Item
-from flowctl.services import recipes
+from flowctl.services.networks import recipes
 from tests.screen import Home, Screen, shop
 from tests.tui.test_tui_network_editor import view
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from flowctl.tui import keymap
 from flowctl.tui.app import CockpitOptions, registry
+from flowctl.tui.core import keymap
 from tests import shopfloor
 from tests.screen import Home, Screen
 

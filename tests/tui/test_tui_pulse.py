@@ -2,7 +2,7 @@
 
 import pytest
 
-from flowctl.services import processors
+from flowctl.services.cluster import processors
 from flowctl.tui.app import CockpitOptions
 from tests import shopfloor
 from tests.screen import Home, Screen

@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from flowctl.services import incident_reports, opened_reports
-from flowctl.services.incident_reports import ReportRequest
+from flowctl.services.maintenance import incident_reports, opened_reports
+from flowctl.services.maintenance.incident_reports import ReportRequest
 from flowctl.tui.app import CockpitOptions
 from tests import stores
 from tests.screen import Home, Screen, StillClock

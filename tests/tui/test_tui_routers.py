@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from flowctl.model.local_run import Ending, Trial
-from flowctl.services import drafts
 from flowctl.services.control import Control
-from flowctl.services.recipes import Plan
+from flowctl.services.editing import drafts
+from flowctl.services.networks.recipes import Plan
 from tests.cluster import until
 from tests.screen import Home, Screen
 from tests.tui.test_tui_network_editor import editor, opened, spec, view

@@ -4,7 +4,8 @@ from datetime import timedelta
 
 import pytest
 
-from flowctl.services import queues, schedules
+from flowctl.services.calls import schedules
+from flowctl.services.queues import queues
 from tests import shopfloor
 from tests.screen import Home, Screen
 

@@ -5,11 +5,12 @@ from __future__ import annotations
 from typing import Any
 
 from flowctl.graph.cursor import Item
-from flowctl.model.flow import NetworkSpec, SourceKind
-from flowctl.services import queues, recipes
+from flowctl.model.networks.flow import NetworkSpec, SourceKind
+from flowctl.services.networks import recipes
+from flowctl.services.queues import queues
 from flowctl.tui.app import CockpitOptions
-from flowctl.tui.targets import Target
-from flowctl.tui.view_history import ViewPlace
+from flowctl.tui.core.targets import Target
+from flowctl.tui.core.view_history import ViewPlace
 from flowctl.tui.views.graph import Graph
 from tests.screen import Home, Screen, shop
 from tests.stores import outgoing

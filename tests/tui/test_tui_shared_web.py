@@ -13,8 +13,8 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from flowctl.model.access import Role
-from flowctl.services import tokens
+from flowctl.model.cluster.access import Role
+from flowctl.services.access import tokens
 from tests import browser
 from tests.needs import need
 from tests.screen import PATIENCE, Home, shop

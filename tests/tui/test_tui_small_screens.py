@@ -9,12 +9,19 @@ import pytest
 from flowctl.graph.cursor import Item
 from flowctl.graph.layout import Box
 from flowctl.graph.live import Overlay
-from flowctl.model.flow import NetworkSpec, PlugSpec, ProcessorSpec, SocketSpec, Source, SourceKind
-from flowctl.model.topology import topology_of
-from flowctl.tui.graph_rendering import Scene, compose
-from flowctl.tui.graph_zoom import GraphRequest, RenderedGraph, Zoom, sketch
-from flowctl.views.lines import Span
-from flowctl.views.tones import Tone
+from flowctl.model.networks.flow import (
+    NetworkSpec,
+    PlugSpec,
+    ProcessorSpec,
+    SocketSpec,
+    Source,
+    SourceKind,
+)
+from flowctl.model.networks.topology import topology_of
+from flowctl.render.basics.lines import Span
+from flowctl.render.basics.tones import Tone
+from flowctl.tui.graph.graph_rendering import Scene, compose
+from flowctl.tui.graph.graph_zoom import GraphRequest, RenderedGraph, Zoom, sketch
 from tests.stores import NOON
 
 ROOM = GraphRequest(width=80, height=20)

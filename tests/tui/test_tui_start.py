@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 
 from flowctl.errors import InvalidInput, Misconfigured
-from flowctl.tui import keymap
 from flowctl.tui.app import CockpitOptions, registry
-from flowctl.tui.themes import choose, is_plain
+from flowctl.tui.core import keymap
+from flowctl.tui.widgets.themes import choose, is_plain
 from tests.command import Command
 from tests.screen import Home, Screen
 

@@ -9,7 +9,7 @@ from typing import Any, cast
 import pytest
 
 from flowctl.errors import Refused
-from flowctl.tui.suspend import lend
+from flowctl.tui.commands.suspend import lend
 
 
 class Lender:

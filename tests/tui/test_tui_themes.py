@@ -4,10 +4,10 @@ import pytest
 from rich.color import Color
 from textual._ansi_theme import MONOKAI
 
+from flowctl.render.basics.tones import Tone
 from flowctl.tui.app import CockpitOptions
-from flowctl.tui.canvas import _style
-from flowctl.tui.themes import THEMES, ColorTheme
-from flowctl.views.tones import Tone
+from flowctl.tui.widgets.canvas import _style
+from flowctl.tui.widgets.themes import THEMES, ColorTheme
 from tests import svg
 from tests.screen import Home, Screen
 

@@ -5,8 +5,8 @@ import sys
 
 import pytest
 
-from flowctl.tui import programs
 from flowctl.tui.app import CockpitOptions
+from flowctl.tui.core import programs
 from tests.screen import Home, Screen
 
 SLOW = "import time; print('half way', flush=True); time.sleep(600)"

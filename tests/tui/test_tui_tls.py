@@ -14,7 +14,7 @@ import aiohttp
 import pytest
 import requests
 
-from flowctl.model.access import Role
+from flowctl.model.cluster.access import Role
 from tests.needs import need
 from tests.screen import PATIENCE, Home
 from tests.tui.test_tui_shared_web import served, token

@@ -2,7 +2,7 @@
 
 from datetime import timedelta
 
-from flowctl.model.reports import Sample
+from flowctl.model.cluster.reports import Sample
 from tests import shopfloor
 from tests.screen import Home, Screen
 

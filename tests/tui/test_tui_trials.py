@@ -5,7 +5,9 @@ from pathlib import Path
 import pytest
 
 from flowctl.graph.cursor import Item
-from flowctl.services import calls, queues, sockets
+from flowctl.services.calls import calls
+from flowctl.services.networks import sockets
+from flowctl.services.queues import queues
 from flowctl.tui.app import CockpitOptions
 from tests.cluster import until
 from tests.screen import Home, Screen, shop

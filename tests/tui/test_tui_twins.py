@@ -20,22 +20,26 @@ from typing import Any
 import pytest
 
 from flowctl.cli import app as shell
+from flowctl.config.settings import load
 from flowctl.errors import FlowError
-from flowctl.model.call_queries import CallFilter
-from flowctl.model.inputs import keep
-from flowctl.model.messages import Failure
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.inputs import keep
+from flowctl.model.calls.messages import Failure
 from flowctl.model.states import AgentStatus, CallStatus, Desired
 from flowctl.presenters import kinds
 from flowctl.presenters.selection import Selection
-from flowctl.services import cancellations, change_log, failures, processors, queues, trash, undo
+from flowctl.render.basics.listing import board
+from flowctl.render.basics.table import builtin
+from flowctl.render.calls.failures import failures as failures_view
+from flowctl.services import change_log
+from flowctl.services.calls import cancellations, failures
+from flowctl.services.cluster import processors
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
-from flowctl.tui.actions import Action
+from flowctl.services.networks import undo
+from flowctl.services.queues import queues, trash
 from flowctl.tui.app import registry
-from flowctl.tui.targets import Target
-from flowctl.views.failures import failures as failures_view
-from flowctl.views.listing import board
-from flowctl.views.table import builtin
+from flowctl.tui.core.actions import Action
+from flowctl.tui.core.targets import Target
 from tests import screen, shopfloor, stores
 
 REGISTRY = registry()

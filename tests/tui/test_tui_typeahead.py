@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 from flowctl.errors import StateUnavailable
-from flowctl.services import processors
+from flowctl.services.cluster import processors
 from flowctl.services.control import Control, open_control
-from flowctl.tui.listview import ListView
+from flowctl.tui.core.listview import ListView
 from tests import shopfloor
 from tests.screen import PATIENCE, Home, Screen
 

@@ -1,7 +1,8 @@
 """`z` is harmless elsewhere: only what was just done here is taken back unasked."""
 
-from flowctl.services import processors, queues
+from flowctl.services.cluster import processors
 from flowctl.services.control import Control
+from flowctl.services.queues import queues
 from tests import stores
 from tests.screen import Home, Screen
 

@@ -7,8 +7,8 @@ import pytest
 
 from flowctl.errors import Misconfigured
 from flowctl.planning.alert_rules import DEFAULTS, rules_of
-from flowctl.tui import user_config
 from flowctl.tui.app import CockpitOptions, registry
+from flowctl.tui.core import user_config
 from flowctl.tui.views import VIEWS
 from tests.screen import Home, Screen
 

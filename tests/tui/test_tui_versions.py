@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from flowctl.model.journal import Author
-from flowctl.services import processors
+from flowctl.model.cluster.journal import Author
+from flowctl.services.cluster import processors
 from tests.screen import Home, Screen
 from tests.tui.test_tui_pictures import SIZES, compare_all
 

@@ -2,7 +2,7 @@
 
 from textual.geometry import Region
 
-from flowctl.services import processors
+from flowctl.services.cluster import processors
 from tests.screen import Home, Screen
 
 

@@ -6,11 +6,11 @@ from typing import Any
 import pytest
 
 from flowctl.cli.app import COMMANDS
-from flowctl.cli.lazy import load
+from flowctl.cli.frame.lazy import load
 from flowctl.errors import InvalidInput
-from flowctl.tui import commands
 from flowctl.tui.app import CockpitOptions
-from flowctl.tui.commands import Change, CockpitCommand, Look, Open, Shell, Words, parse
+from flowctl.tui.commands import commands
+from flowctl.tui.commands.commands import Change, CockpitCommand, Look, Open, Shell, Words, parse
 from tests.screen import Screen
 
 NAMES = {"network": ["shop"], "processor": ["price"], "socket": ["price.total"]}

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.config.settings import load
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
 from tests.stores import migrate
 
 

@@ -12,9 +12,9 @@ from types import ModuleType
 import pytest
 
 from agentd import __main__ as agentd
-from agentd import worker_processes
-from flowctl.daemon_options import read_timeouts
+from agentd.supervisor import worker_processes
 from flowctl.errors import Misconfigured
+from flowctl.process.daemon_options import read_timeouts
 from schedulerd import __main__ as schedulerd
 from schedulerd.policy import Policy
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from flowctl import encryption
+from flowctl.config import encryption
 from flowctl.errors import Malformed
 
 PRIVATE = encryption.new_private_key()

@@ -5,8 +5,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from flowctl import formatting
-from flowctl.views import kinds
+from flowctl.render.basics import kinds
+from flowctl.text import formatting
 
 NOW = datetime(2026, 11, 5, 12, 0, tzinfo=UTC)
 

@@ -6,7 +6,7 @@ import json
 import logging
 from datetime import UTC, datetime
 
-from flowctl.log import JsonFormatter
+from flowctl.process.log import JsonFormatter
 
 
 def test_a_record_says_its_moment_for_readers_in_every_time_zone() -> None:

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from flowctl import log
+from flowctl.config.settings import load
 from flowctl.errors import Misconfigured
-from flowctl.settings import load
+from flowctl.process import log
 
 
 @pytest.fixture(autouse=True)

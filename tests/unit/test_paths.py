@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.config.paths import expand, find_paths
 from flowctl.errors import Misconfigured
-from flowctl.paths import expand, find_paths
 
 
 @pytest.fixture

@@ -8,13 +8,14 @@ from pathlib import Path
 import pytest
 
 from agentd.__main__ import lasting_keys
-from flowctl import encryption
-from flowctl.credentials import STORE
+from flowctl.config import encryption
+from flowctl.config.credentials import STORE
+from flowctl.config.settings import load
 from flowctl.errors import Misconfigured
-from flowctl.model.secret import Secret
+from flowctl.model.networks.secret import Secret
 from flowctl.planning import host_install
-from flowctl.services import host_daemons, secret_keys, systemd_units
-from flowctl.settings import load
+from flowctl.services.access import secret_keys
+from flowctl.services.hosts import host_daemons, systemd_units
 
 
 def test_the_keys_are_beside_the_database_by_default(tmp_path: Path) -> None:

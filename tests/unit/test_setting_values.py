@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.config.settings import DEFAULTS, Settings, load
 from flowctl.errors import Misconfigured
-from flowctl.settings import DEFAULTS, Settings, load
 
 VALUES = {
     "state": "sqlite:////srv/state.db",

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.config.settings import Settings, load
 from flowctl.errors import Misconfigured
-from flowctl.settings import Settings, load
 
 FILE = """
 context = "lab"

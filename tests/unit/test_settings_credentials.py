@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.config.settings import load, redact
 from flowctl.errors import Misconfigured
-from flowctl.settings import load, redact
 
 URL = "postgresql://me:secret@db/flowctl"
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.config.settings import load
 from flowctl.errors import Misconfigured
-from flowctl.settings import load
 
 SOURCES = ("https://git.example.org/shop/*", "pypi:*")
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.config.settings import Settings, load
 from flowctl.errors import Misconfigured
-from flowctl.settings import Settings, load
 
 URL = "postgresql://me@db/flowctl"
 SAVED: dict[str, Callable[[str], bytes]] = {

@@ -10,8 +10,8 @@ import pytest
 
 from flowctl.broker.connect import open_broker
 from flowctl.errors import Misconfigured
+from flowctl.process.write_lock import OLDEST, check_sqlite
 from flowctl.state.store import open_store
-from flowctl.write_lock import OLDEST, check_sqlite
 
 SOURCES = Path(__file__).parents[2] / "flowctl"
 NEWER = {
@@ -43,7 +43,7 @@ def test_both_files_are_refused_before_they_are_made(
 def test_no_statement_needs_a_newer_release(feature: str) -> None:
     files = [
         *(SOURCES / "broker/embedded").glob("*.py"), *(SOURCES / "state/migrations").glob("*.sql"),
-        SOURCES / "state/sqlite.py",
+        SOURCES / "state/backends/sqlite.py",
     ]  # fmt: skip
     assert len(files) > 20
     word = re.compile(rf"(?<![\w.]){re.escape(feature)}")

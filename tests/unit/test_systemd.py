@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.systemd import READY, WATCHDOG, notify, status
+from flowctl.process.systemd import READY, WATCHDOG, notify, status
 from tests.inbox import PATIENCE
 
 

@@ -2,8 +2,8 @@
 
 import pytest
 
+from flowctl.config.toml_source import line_of, parse
 from flowctl.errors import Misconfigured
-from flowctl.toml_source import line_of, parse
 
 TEXT = """\
 preset = "vim"

@@ -9,7 +9,7 @@ from threading import Event, Thread, get_ident
 
 import pytest
 
-from flowctl.turns import Turn
+from flowctl.process.turns import Turn
 
 PATIENCE = 60.0
 

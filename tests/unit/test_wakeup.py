@@ -4,7 +4,7 @@ import os
 import select
 from pathlib import Path
 
-from flowctl import wakeup
+from flowctl.process import wakeup
 
 
 def _is_rung(number: int) -> bool:

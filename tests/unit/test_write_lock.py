@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.write_lock import Gate, PatientLock
+from flowctl.process.write_lock import Gate, PatientLock
 
 SHORT = 0.05
 LONG = 90.0

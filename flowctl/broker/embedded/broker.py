@@ -38,8 +38,8 @@ from flowctl.broker.embedded.writer import TIMEOUT, Writer
 from flowctl.broker.properties import encode_all
 from flowctl.clock import Clock, SystemClock, time_left
 from flowctl.errors import BrokerDenied, BrokerUnavailable, PublishFailed
-from flowctl.model.held_messages import HeldMessages
-from flowctl.model.messages import Message, Outgoing
+from flowctl.model.calls.held_messages import HeldMessages
+from flowctl.model.calls.messages import Message, Outgoing
 
 LEAST_FREE = 1024 * 1024
 """Minimum free bytes on the disk of the file; SQLite starts to fail below that."""

@@ -30,7 +30,7 @@ from flowctl.broker.embedded.wire import pack, unpack
 from flowctl.broker.embedded.writer import Writer
 from flowctl.clock import Clock
 from flowctl.errors import BrokerUnavailable, FlowError, Malformed
-from flowctl.model.messages import Message, Outgoing
+from flowctl.model.calls.messages import Message, Outgoing
 
 STORE_AFTER = 0.01
 """Seconds for which an accepted message stays in memory only."""

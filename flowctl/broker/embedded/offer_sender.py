@@ -21,7 +21,7 @@ from flowctl.broker.embedded.reader import Reader
 from flowctl.broker.embedded.wire import pack, unpack
 from flowctl.clock import Clock, until_deadline
 from flowctl.errors import FlowError
-from flowctl.model.messages import Message, Outgoing
+from flowctl.model.calls.messages import Message, Outgoing
 
 CONFIRMED, DECLINED = b"confirmed", b"declined"
 """Answers of the consumer; any other answer is the reply."""

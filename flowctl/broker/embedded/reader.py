@@ -12,7 +12,7 @@ from flowctl.broker.base import Depth
 from flowctl.broker.embedded.file import READY, FileUser, inode, translate_errors
 from flowctl.broker.embedded.wire import show
 from flowctl.errors import NotFound
-from flowctl.model.messages import Message, Outgoing
+from flowctl.model.calls.messages import Message, Outgoing
 
 T = TypeVar("T")
 Place = tuple[int, int]

@@ -22,8 +22,8 @@ import msgspec
 from flowctl import decoding
 from flowctl.broker.embedded.wire import pack, unpack
 from flowctl.errors import FlowError, Malformed
+from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import new_id
-from flowctl.model.messages import Message, Outgoing
 
 SCHEME = "datagram:"
 MAX_SENT = 96 * 1024

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from flowctl import decoding
 from flowctl.broker.properties import from_properties, salvage, to_properties
 from flowctl.errors import FlowError, Malformed
-from flowctl.model.messages import Message
+from flowctl.model.calls.messages import Message
 
 
 def pack(message: Message) -> bytes:

@@ -32,7 +32,7 @@ from flowctl.broker.embedded.rows import Transaction
 from flowctl.broker.embedded.sessions import SessionWaker, sessions_folder, sessions_to_wake
 from flowctl.clock import Clock, time_left
 from flowctl.errors import BrokerUnavailable, FlowError
-from flowctl.write_lock import Gate
+from flowctl.process.write_lock import Gate
 
 MAX_JOBS = 64
 """Maximum jobs in one transaction, so that other processes get their turn."""

@@ -11,9 +11,9 @@ from urllib.parse import parse_qsl, urlencode
 
 import pika
 
+from flowctl.config.settings import redact
+from flowctl.config.tls import allow_private_authority
 from flowctl.errors import Misconfigured
-from flowctl.settings import redact
-from flowctl.tls import allow_private_authority
 
 HEARTBEAT = 15
 """Heartbeat interval in seconds."""

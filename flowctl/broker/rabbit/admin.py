@@ -18,14 +18,14 @@ from typing import Any, NamedTuple
 from pika.exceptions import ChannelClosedByBroker
 
 from flowctl.broker.base import Depth
+from flowctl.broker.rabbit.amqp.codec import Delivered
 from flowctl.broker.rabbit.arguments import refusal
 from flowctl.broker.rabbit.channel_script import Script, Step, fetch, passive, pause
-from flowctl.broker.rabbit.codec import Delivered
 from flowctl.broker.rabbit.connection import is_missing
 from flowctl.broker.rabbit.ownership import is_foreign
 from flowctl.broker.rabbit.read import readable_message
 from flowctl.errors import NotFound, PublishFailed
-from flowctl.model.messages import Message
+from flowctl.model.calls.messages import Message
 
 CHUNK = 200
 """Messages in the first fetch, when their size is unknown."""

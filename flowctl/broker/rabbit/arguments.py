@@ -26,7 +26,7 @@ from flowctl.errors import (
     FlowError,
     QueueMismatch,
 )
-from flowctl.model.messages import BROKER_REASONS
+from flowctl.model.calls.messages import BROKER_REASONS
 
 DUE = "flowctl.due"
 """The exchange that routes a delayed message to its queue."""

@@ -17,7 +17,6 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from flowctl.addresses import nodes_of
 from flowctl.broker.base import Broken, Delivery, Depth, QueuePosition, QueueSpec
 from flowctl.broker.rabbit import admin, export, probe, search
 from flowctl.broker.rabbit.address import is_by_network, parameters_of
@@ -32,12 +31,13 @@ from flowctl.broker.rabbit.read import forwarded
 from flowctl.broker.rabbit.replies import ADDRESS, NOWHERE, ReplySender
 from flowctl.broker.rabbit.topology import Topology, declare
 from flowctl.clock import time_left
+from flowctl.config.addresses import nodes_of
+from flowctl.config.passwords import Candidates
+from flowctl.config.settings import redact
 from flowctl.errors import BrokerDenied, BrokerUnavailable, PublishFailed, QueueMismatch
-from flowctl.model.held_messages import HeldMessages
+from flowctl.model.calls.held_messages import HeldMessages
+from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId, RunId, new_id
-from flowctl.model.messages import Message, Outgoing
-from flowctl.passwords import Candidates
-from flowctl.settings import redact
 
 ANSWER = 15.0
 """Timeout of an administrative request in seconds."""

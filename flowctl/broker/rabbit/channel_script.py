@@ -13,8 +13,8 @@ from typing import Any, TypeVar
 
 from pika.exceptions import AMQPError, ChannelClosedByBroker
 
+from flowctl.broker.rabbit.amqp.codec import Delivered, Returned
 from flowctl.broker.rabbit.arguments import denied
-from flowctl.broker.rabbit.codec import Delivered, Returned
 from flowctl.broker.rabbit.connection import RabbitConnection, refusal_of
 from flowctl.broker.rabbit.loop import Loop, wait_for
 from flowctl.errors import BrokerUnavailable

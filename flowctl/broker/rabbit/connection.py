@@ -27,12 +27,12 @@ from pika.exceptions import (
     StreamLostError,
 )
 
+from flowctl.broker.rabbit.amqp.wire import Connection
 from flowctl.broker.rabbit.arguments import REFUSED, ConnectionLoss, is_limit, reconnect_ceiling
 from flowctl.broker.rabbit.loop import Loop
-from flowctl.broker.rabbit.wire import Connection
 from flowctl.clock import Clock, SystemClock
+from flowctl.config.passwords import Candidates
 from flowctl.errors import BrokerUnavailable
-from flowctl.passwords import Candidates
 
 SILENCE = 20.0
 """Seconds without a byte after which a connection counts as dead."""

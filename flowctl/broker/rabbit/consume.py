@@ -16,10 +16,10 @@ from pika import spec
 from pika.exceptions import AMQPError
 
 from flowctl.broker.base import Broken, Delivery
+from flowctl.broker.rabbit.amqp.codec import Delivered, encode_settled
 from flowctl.broker.rabbit.arguments import refused_name
 from flowctl.broker.rabbit.channel_script import ScriptRunner
 from flowctl.broker.rabbit.closing import close_channel
-from flowctl.broker.rabbit.codec import Delivered, encode_settled
 from flowctl.broker.rabbit.connection import RabbitConnection, channel_loss, refusal_of
 from flowctl.broker.rabbit.held import TrackedDeliveries
 from flowctl.broker.rabbit.loop import Loop

@@ -16,14 +16,14 @@ from flowctl.broker.rabbit.admin import (
     fetch_some,
     give_back,
 )
+from flowctl.broker.rabbit.amqp.codec import Delivered
 from flowctl.broker.rabbit.arguments import delay_names
 from flowctl.broker.rabbit.channel_script import Script, fetch
-from flowctl.broker.rabbit.codec import Delivered
 from flowctl.broker.rabbit.read import readable_message
 from flowctl.broker.rabbit.search import levels, return_all
 from flowctl.clock import SystemClock
+from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import derived_id
-from flowctl.model.messages import Message, Outgoing
 
 MAX_ROUNDS = 3
 """Number of times that the rest of a queue is read, which grows while others send."""

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 
 from flowctl.broker.base import Broken, Delivery
 from flowctl.broker.rabbit.window import UnsettledDeliveries
-from flowctl.model.held_messages import HeldMessages
-from flowctl.model.messages import Outgoing
+from flowctl.model.calls.held_messages import HeldMessages
+from flowctl.model.calls.messages import Outgoing
 
 MAX_RETURNED = 10_000
 """Maximum number of returned messages that a subscription remembers."""

@@ -8,7 +8,7 @@ from concurrent.futures import Future
 from threading import Thread
 from typing import Any, TypeVar
 
-from flowctl.broker.rabbit.io_loop import IOLoop
+from flowctl.broker.rabbit.amqp.io_loop import IOLoop
 from flowctl.errors import BrokerUnavailable
 from flowctl.forking import ProcessBound, notice, sever
 

@@ -15,6 +15,14 @@ from typing import Any
 from pika import BasicProperties
 
 from flowctl.broker.properties import PREFIX, check_short, encode_all, salvage, to_properties
+from flowctl.broker.rabbit.amqp.codec import (
+    Confirm,
+    Delivered,
+    Returned,
+    encode_publish,
+    encode_route,
+)
+from flowctl.broker.rabbit.amqp.wire import header_of
 from flowctl.broker.rabbit.arguments import (
     denied,
     network_exchange,
@@ -23,13 +31,6 @@ from flowctl.broker.rabbit.arguments import (
 )
 from flowctl.broker.rabbit.batch import Batch, late
 from flowctl.broker.rabbit.channel_script import ScriptRunner, ignore_delivery
-from flowctl.broker.rabbit.codec import (
-    Confirm,
-    Delivered,
-    Returned,
-    encode_publish,
-    encode_route,
-)
 from flowctl.broker.rabbit.connection import RabbitConnection, is_missing, refusal_of
 from flowctl.broker.rabbit.loop import Loop
 from flowctl.broker.rabbit.probe import accepted
@@ -37,10 +38,9 @@ from flowctl.broker.rabbit.renewal import ChannelRenewal
 from flowctl.broker.rabbit.replies import ADDRESS, NOWHERE, OnAnswers
 from flowctl.broker.rabbit.topology import Topology
 from flowctl.broker.rabbit.window import UnconfirmedPublishes
-from flowctl.broker.rabbit.wire import header_of
 from flowctl.clock import SystemClock
 from flowctl.errors import BrokerUnavailable, PublishFailed
-from flowctl.model.messages import Outgoing
+from flowctl.model.calls.messages import Outgoing
 
 WINDOW = 512
 """Maximum unconfirmed messages."""

@@ -8,10 +8,10 @@ from pika import BasicProperties
 
 from flowctl.broker.base import Broken, Delivery
 from flowctl.broker.properties import from_properties, republished, salvage
+from flowctl.broker.rabbit.amqp.codec import Delivered
 from flowctl.broker.rabbit.arguments import death_of
-from flowctl.broker.rabbit.codec import Delivered
 from flowctl.errors import Malformed
-from flowctl.model.messages import Message
+from flowctl.model.calls.messages import Message
 
 
 def parse_delivery(generation: int, queue: str, delivered: Delivered) -> Delivery | Broken:

@@ -11,12 +11,12 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from flowctl.broker.properties import to_properties
-from flowctl.broker.rabbit.codec import encode_publish, encode_route
+from flowctl.broker.rabbit.amqp.codec import encode_publish, encode_route
+from flowctl.broker.rabbit.amqp.wire import header_of
 from flowctl.broker.rabbit.connection import RabbitConnection
 from flowctl.broker.rabbit.loop import Loop
-from flowctl.broker.rabbit.wire import header_of
 from flowctl.errors import FlowError
-from flowctl.model.messages import Message, Outgoing
+from flowctl.model.calls.messages import Message, Outgoing
 
 ADDRESS = "amq.rabbitmq.reply-to"
 NOWHERE = "no-such-queue"

@@ -7,19 +7,19 @@ from pathlib import PurePath
 from typing import NamedTuple
 
 from flowctl.errors import Problem, RecipeError
-from flowctl.model.flow import NetworkSpec
-from flowctl.recipe.build import build
-from flowctl.recipe.check import check
-from flowctl.recipe.diagnostics import Notes
-from flowctl.recipe.dump import dump
-from flowctl.recipe.parse import compose, is_for_pyfi, read_tree
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.recipe.load.build import build
+from flowctl.recipe.load.check import check
+from flowctl.recipe.load.dump import dump
+from flowctl.recipe.load.parse import compose, is_for_pyfi, read_tree
+from flowctl.recipe.load.read import read
 from flowctl.recipe.pyfi.draft import Draft, ReadCode, Values, fitting, read_queues
 from flowctl.recipe.pyfi.placement import place
 from flowctl.recipe.pyfi.plugs import read_plugs
 from flowctl.recipe.pyfi.processors import add_processor
 from flowctl.recipe.pyfi.section import Section
-from flowctl.recipe.read import read
-from flowctl.recipe.schema import RECIPE
+from flowctl.recipe.syntax.diagnostics import Notes
+from flowctl.recipe.syntax.schema import RECIPE
 
 _ROOT = {
     "work": "flowctl records calls: flowctl ls calls",

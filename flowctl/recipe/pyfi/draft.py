@@ -8,10 +8,10 @@ from collections.abc import Callable, Container
 from dataclasses import dataclass, field
 from typing import Any
 
-from flowctl.recipe.comments import Comments
-from flowctl.recipe.functions import Function, SyntaxProblem, functions
+from flowctl.recipe.load.comments import Comments
 from flowctl.recipe.pyfi.section import Section
-from flowctl.recipe.units import LONGEST, duration_text
+from flowctl.recipe.syntax.functions import Function, SyntaxProblem, functions
+from flowctl.recipe.syntax.units import LONGEST, duration_text
 
 Values = dict[str, Any]
 """Values of a recipe, by key."""

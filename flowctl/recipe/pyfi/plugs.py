@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections import defaultdict
 
+from flowctl.recipe.load.wiring import cycles
 from flowctl.recipe.pyfi.draft import Draft, Values, fitting
 from flowctl.recipe.pyfi.section import Section
-from flowctl.recipe.wiring import cycles
 
 
 def read_plugs(draft: Draft, network: Section) -> list[Values]:

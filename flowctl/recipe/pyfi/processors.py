@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from urllib.parse import parse_qs, urlsplit
 
-from flowctl.model.naming import socket_queue
-from flowctl.recipe.build import default_task
+from flowctl.model.networks.naming import socket_queue
+from flowctl.recipe.load.build import default_task
 from flowctl.recipe.pyfi.draft import Draft, Values, fitting
 from flowctl.recipe.pyfi.section import Section
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
-from flowctl.recipe.diagnostics import Notes
-from flowctl.recipe.document import KeyValue, Listing, MappingNode, Node, Scalar, name_of
-from flowctl.recipe.read import plain_value
+from flowctl.recipe.load.read import plain_value
+from flowctl.recipe.syntax.diagnostics import Notes
+from flowctl.recipe.syntax.document import KeyValue, Listing, MappingNode, Node, Scalar, name_of
 
 _TRUE = frozenset({"true", "yes", "on", "y"})
 _FALSE = frozenset({"false", "no", "off", "n"})

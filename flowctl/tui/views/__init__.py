@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from flowctl.tui.view import View
+from flowctl.tui.core.view import View
 from flowctl.tui.views.alerts import Alerts
 from flowctl.tui.views.calls import Calls, CallView
 from flowctl.tui.views.clusters import Clusters

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from flowctl.model.alerts import subject
-from flowctl.tui.listview import ListView
-from flowctl.tui.targets import Target
-from flowctl.views.listing import Row
+from flowctl.model.cluster.alerts import subject
+from flowctl.render.basics.listing import Row
+from flowctl.tui.core.listview import ListView
+from flowctl.tui.core.targets import Target
 
 
 class Alerts(ListView):

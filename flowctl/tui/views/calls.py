@@ -11,28 +11,28 @@ from msgspec.structs import replace
 from textual.message import Message
 
 from flowctl.errors import FlowError
-from flowctl.model.call_queries import CallFilter
-from flowctl.model.inputs import Input
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.inputs import Input
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.model.summaries import CallRecords
 from flowctl.presenters import kinds
 from flowctl.presenters.selection import Selection
-from flowctl.services import calls, queued, replays
+from flowctl.render.basics.filters import Filter, parse
+from flowctl.render.basics.lines import Line, Span
+from flowctl.render.basics.listing import Board, board, depth_wanted, in_order
+from flowctl.render.basics.table import MOST_COUNTED, builtin
+from flowctl.render.basics.tones import Tone
+from flowctl.render.calls.callpage import call_lines
+from flowctl.services.calls import calls, queued, replays
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
-from flowctl.tui.actions import Action, Effect, Group, change, command
-from flowctl.tui.background_reads import Read
-from flowctl.tui.listview import ListView
-from flowctl.tui.prompt import Question
-from flowctl.tui.targets import Target, line
-from flowctl.tui.textview import TextView
-from flowctl.tui.view import View
-from flowctl.views.callpage import call_lines
-from flowctl.views.filters import Filter, parse
-from flowctl.views.lines import Line, Span
-from flowctl.views.listing import Board, board, depth_wanted, in_order
-from flowctl.views.table import MOST_COUNTED, builtin
-from flowctl.views.tones import Tone
+from flowctl.tui.core.actions import Action, Effect, Group, change, command
+from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.listview import ListView
+from flowctl.tui.core.targets import Target, line
+from flowctl.tui.core.textview import TextView
+from flowctl.tui.core.view import View
+from flowctl.tui.widgets.prompt import Question
 
 DEPTHS = (300, 1_000, 3_000, 10_000)
 """The number of calls that are read; it grows when the user scrolls down or filters."""

@@ -8,13 +8,14 @@ from functools import partial
 from textual.message import Message
 
 from flowctl.errors import FlowError
-from flowctl.services import contexts, pulse
-from flowctl.tui.background_reads import Link, PeriodicReader, Reading, ThreadPool
-from flowctl.tui.listview import ListView
-from flowctl.tui.view_history import ViewPlace
-from flowctl.views.clusters import Cluster, clusters
-from flowctl.views.listing import board
-from flowctl.views.tones import Tone
+from flowctl.render.basics.listing import board
+from flowctl.render.basics.tones import Tone
+from flowctl.render.cluster.clusters import Cluster, clusters
+from flowctl.services.access import contexts
+from flowctl.services.monitoring import pulse
+from flowctl.tui.core.background_reads import Link, PeriodicReader, Reading, ThreadPool
+from flowctl.tui.core.listview import ListView
+from flowctl.tui.core.view_history import ViewPlace
 
 
 class Clusters(ListView):

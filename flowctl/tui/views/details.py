@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from flowctl.formatting import clock_time, printable
 from flowctl.presenters.kinds import sheet
-from flowctl.tui.background_reads import Link, Read
-from flowctl.tui.targets import Target, line
-from flowctl.tui.textview import TextView
-from flowctl.views import lines as text
-from flowctl.views.lines import Line, Span
-from flowctl.views.table import Sheet, Table, single
-from flowctl.views.text_width import padded
-from flowctl.views.tones import Tone, tone_of
-from flowctl.views.yaml import to_yaml
+from flowctl.render.basics import lines as text
+from flowctl.render.basics.lines import Line, Span
+from flowctl.render.basics.table import Sheet, Table, single
+from flowctl.render.basics.text_width import padded
+from flowctl.render.basics.tones import Tone, tone_of
+from flowctl.render.basics.yaml import to_yaml
+from flowctl.text.formatting import clock_time, printable
+from flowctl.tui.core.background_reads import Link, Read
+from flowctl.tui.core.targets import Target, line
+from flowctl.tui.core.textview import TextView
 
 
 class Detail(TextView):

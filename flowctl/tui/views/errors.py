@@ -4,18 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from flowctl.formatting import plural
-from flowctl.services import failures, queues, replays
-from flowctl.services.cancelled_runs import left_out
+from flowctl.render.basics.listing import Board, board
+from flowctl.render.calls.failures import failures as table
+from flowctl.services.calls import failures, replays
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
-from flowctl.tui.actions import Effect, change
-from flowctl.tui.background_reads import Read
-from flowctl.tui.listview import ListView
-from flowctl.tui.targets import Target, line
-from flowctl.tui.view_history import ViewPlace
-from flowctl.views.failures import failures as table
-from flowctl.views.listing import Board, board
+from flowctl.services.queues import queues
+from flowctl.services.queues.cancelled_runs import left_out
+from flowctl.text.formatting import plural
+from flowctl.tui.core.actions import Effect, change
+from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.listview import ListView
+from flowctl.tui.core.targets import Target, line
+from flowctl.tui.core.view_history import ViewPlace
 
 
 def _parts(target: Target) -> tuple[str, str]:

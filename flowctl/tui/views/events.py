@@ -6,20 +6,22 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
-from flowctl.services import change_log, events, undo
+from flowctl.render.basics.kinds import is_kind
+from flowctl.render.basics.lines import Span
+from flowctl.render.basics.lines import line as words_line
+from flowctl.render.basics.listing import Board, board
+from flowctl.render.basics.tones import Tone
+from flowctl.render.cluster.event_feed import feed
+from flowctl.render.networks.history import history
+from flowctl.services import change_log
 from flowctl.services.control import Control
-from flowctl.tui.actions import Action, Group
-from flowctl.tui.background_reads import Read
-from flowctl.tui.listview import ListView
-from flowctl.tui.targets import Target, line
-from flowctl.tui.view_history import ViewPlace
-from flowctl.views.event_feed import feed
-from flowctl.views.history import history
-from flowctl.views.kinds import is_kind
-from flowctl.views.lines import Span
-from flowctl.views.lines import line as words_line
-from flowctl.views.listing import Board, board
-from flowctl.views.tones import Tone
+from flowctl.services.monitoring import events
+from flowctl.services.networks import undo
+from flowctl.tui.core.actions import Action, Group
+from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.listview import ListView
+from flowctl.tui.core.targets import Target, line
+from flowctl.tui.core.view_history import ViewPlace
 
 _ROWS = 500
 _EVENT, _CHANGE = frozenset({"event"}), frozenset({"change"})

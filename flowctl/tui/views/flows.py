@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from flowctl.services import flows
+from flowctl.render.basics.listing import Board, board
+from flowctl.render.cluster.network_health import flows as flows_view
 from flowctl.services.control import Control
-from flowctl.tui.background_reads import Read
-from flowctl.tui.listview import ListView
-from flowctl.views.listing import Board, board
-from flowctl.views.network_health import flows as flows_view
+from flowctl.services.monitoring import flows
+from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.listview import ListView
 
 
 class Networks(ListView):

@@ -6,27 +6,27 @@ from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 
-from flowctl.formatting import one_line, plural
 from flowctl.graph.build import CALLS
 from flowctl.graph.cursor import Item
 from flowctl.graph.live import Overlay
-from flowctl.model.flow import NetworkSpec
-from flowctl.services import networks, recipe_files, recipes
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.render.basics.lines import Span
+from flowctl.render.basics.tones import Tone
 from flowctl.services.control import Control
-from flowctl.services.flow_graphs import Reading, measure
-from flowctl.tui import drafted_graph, trial_notes
-from flowctl.tui.actions import Action, Group
-from flowctl.tui.background_reads import Read
-from flowctl.tui.draft_actions import DRAFTING
-from flowctl.tui.drafted_view import DraftedView, NetworkSnapshot
-from flowctl.tui.graph_zoom import RenderedGraph, Zoom
-from flowctl.tui.graphview import WALKING, GraphSnapshot, sketched
-from flowctl.tui.legend import about, limit_text, problems
-from flowctl.tui.targets import Target, line
-from flowctl.tui.view_history import ViewPlace
+from flowctl.services.monitoring.flow_graphs import Reading, measure
+from flowctl.services.networks import networks, recipe_files, recipes
+from flowctl.text.formatting import one_line, plural
+from flowctl.tui.core.actions import Action, Group
+from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.targets import Target, line
+from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.graph import drafted_graph, trial_notes
+from flowctl.tui.graph.draft_actions import DRAFTING
+from flowctl.tui.graph.drafted_view import DraftedView, NetworkSnapshot
+from flowctl.tui.graph.graph_zoom import RenderedGraph, Zoom
+from flowctl.tui.graph.graphview import WALKING, GraphSnapshot, sketched
+from flowctl.tui.graph.legend import about, limit_text, problems
 from flowctl.tui.views.past import ask_for_moment, place_at
-from flowctl.views.lines import Span
-from flowctl.views.tones import Tone
 
 _WORDS = {Zoom.MAP: "map", Zoom.BOXES: "boxes", Zoom.CARDS: "cards", Zoom.SOCKETS: "sockets"}
 _NO_NUMBERS = Reading(Overlay(), None, broker=True, sockets={})

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from flowctl.formatting import plural
 from flowctl.model.states import GONE
-from flowctl.services import hosts
+from flowctl.render.basics.lines import Span
+from flowctl.render.basics.listing import Board, board
+from flowctl.render.basics.tones import Tone
+from flowctl.render.cluster.hosts import hosts as hosts_view
 from flowctl.services.control import Control
-from flowctl.tui.background_reads import Read
-from flowctl.tui.listview import ListView
-from flowctl.views.hosts import hosts as hosts_view
-from flowctl.views.lines import Span
-from flowctl.views.listing import Board, board
-from flowctl.views.tones import Tone
+from flowctl.services.monitoring import hosts
+from flowctl.text.formatting import plural
+from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.listview import ListView
 
 
 class Hosts(ListView):

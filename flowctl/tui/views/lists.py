@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from flowctl.tui.listview import ListView
-from flowctl.tui.view import View
-from flowctl.views.kinds import plural_of
+from flowctl.render.basics.kinds import plural_of
+from flowctl.tui.core.listview import ListView
+from flowctl.tui.core.view import View
 
 
 def _listing(kind_word: str, sentence: str) -> type[View]:

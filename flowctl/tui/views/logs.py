@@ -8,22 +8,22 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
-from flowctl.formatting import count, duration, plural
+from flowctl.render.basics.lines import Line, Span, line
+from flowctl.render.basics.tones import Tone
+from flowctl.render.cluster.log_lines import AROUND, LEVELS, Meter, Show
 from flowctl.services.control import Control
-from flowctl.services.log_tail import Piece
-from flowctl.services.logs import Filter
-from flowctl.services.remote_logs import MergedLogs
-from flowctl.tui.actions import Action, Group
-from flowctl.tui.background_reads import Read
-from flowctl.tui.pager import pattern_of
-from flowctl.tui.panels import Chooser
-from flowctl.tui.scroll import Scroll
-from flowctl.tui.targets import line as command_line
-from flowctl.tui.textview import SearchableView
-from flowctl.tui.view_history import FORMER_LIFE, ViewPlace
-from flowctl.views.lines import Line, Span, line
-from flowctl.views.log_lines import AROUND, LEVELS, Meter, Show
-from flowctl.views.tones import Tone
+from flowctl.services.logs.log_tail import Piece
+from flowctl.services.logs.logs import Filter
+from flowctl.services.logs.remote_logs import MergedLogs
+from flowctl.text.formatting import count, duration, plural
+from flowctl.tui.core.actions import Action, Group
+from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.targets import line as command_line
+from flowctl.tui.core.textview import SearchableView
+from flowctl.tui.core.view_history import FORMER_LIFE, ViewPlace
+from flowctl.tui.widgets.pager import pattern_of
+from flowctl.tui.widgets.panels import Chooser
+from flowctl.tui.widgets.scroll import Scroll
 
 SINCE = {"1m": 60.0, "5m": 300.0, "15m": 900.0, "1h": 3600.0, "all": 0.0}
 """The selectable start times."""

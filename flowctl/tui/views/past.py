@@ -8,22 +8,22 @@ from datetime import datetime, timedelta
 from typing import Any
 
 from flowctl.errors import FlowError, InvalidInput
-from flowctl.formatting import age, clock_time
 from flowctl.graph.cursor import Item
-from flowctl.recipe.times import moment
-from flowctl.services import past_graphs
+from flowctl.recipe.syntax.times import moment
+from flowctl.render.basics.lines import Span
+from flowctl.render.basics.tones import Tone
 from flowctl.services.control import Control
-from flowctl.tui.actions import Action, Group
-from flowctl.tui.background_reads import Read
-from flowctl.tui.confirmation import sentence
-from flowctl.tui.graphview import GraphSnapshot, GraphView, sketched
-from flowctl.tui.legend import about, problems
-from flowctl.tui.prompt import Question
-from flowctl.tui.protocols import ViewScreen
-from flowctl.tui.targets import Target, line
-from flowctl.tui.view_history import ViewPlace
-from flowctl.views.lines import Span
-from flowctl.views.tones import Tone
+from flowctl.services.monitoring import past_graphs
+from flowctl.text.formatting import age, clock_time
+from flowctl.tui.core.actions import Action, Group
+from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.confirmation import sentence
+from flowctl.tui.core.protocols import ViewScreen
+from flowctl.tui.core.targets import Target, line
+from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.graph.graphview import GraphSnapshot, GraphView, sketched
+from flowctl.tui.graph.legend import about, problems
+from flowctl.tui.widgets.prompt import Question
 
 STEP = 60
 """The seconds between two steps."""

@@ -8,19 +8,20 @@ from typing import Any
 from flowctl.graph.cursor import Item
 from flowctl.graph.labels import Level
 from flowctl.graph.live import Overlay
-from flowctl.model.calls import Call
-from flowctl.services import calls, networks
+from flowctl.model.calls.calls import Call
+from flowctl.render.basics.lines import Span
+from flowctl.render.basics.tones import Tone
+from flowctl.render.calls.paths import Hop, hops, whole
+from flowctl.services.calls import calls
 from flowctl.services.control import Control
-from flowctl.services.flow_graphs import Reading
-from flowctl.tui.actions import Action, Group
-from flowctl.tui.background_reads import Read
-from flowctl.tui.graph_zoom import RenderedGraph, Zoom
-from flowctl.tui.graphview import GraphSnapshot, GraphView, sketched
-from flowctl.tui.targets import Target, line
-from flowctl.tui.view_history import ViewPlace
-from flowctl.views.lines import Span
-from flowctl.views.paths import Hop, hops, whole
-from flowctl.views.tones import Tone
+from flowctl.services.monitoring.flow_graphs import Reading
+from flowctl.services.networks import networks
+from flowctl.tui.core.actions import Action, Group
+from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.targets import Target, line
+from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.graph.graph_zoom import RenderedGraph, Zoom
+from flowctl.tui.graph.graphview import GraphSnapshot, GraphView, sketched
 
 
 @dataclass(frozen=True)

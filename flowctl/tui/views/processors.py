@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from flowctl.tui.listview import ListView
+from flowctl.tui.core.listview import ListView
 
 
 class Processors(ListView):

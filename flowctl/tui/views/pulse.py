@@ -6,15 +6,15 @@ from collections.abc import Mapping
 from typing import Any
 
 from flowctl.model.summaries import REQUEUE, Pulse
-from flowctl.services import pulse
-from flowctl.tui.background_reads import Read
-from flowctl.tui.outline import MOVES, Outline
-from flowctl.tui.targets import Target, line
-from flowctl.tui.view import View
-from flowctl.tui.view_history import ViewPlace
-from flowctl.views.lines import Span
-from flowctl.views.pulse import items, sifted, summary
-from flowctl.views.tones import Tone
+from flowctl.render.basics.lines import Span
+from flowctl.render.basics.tones import Tone
+from flowctl.render.cluster.pulse import items, sifted, summary
+from flowctl.services.monitoring import pulse
+from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.targets import Target, line
+from flowctl.tui.core.view import View
+from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.views.outline import MOVES, Outline
 
 
 class PulseView(View):

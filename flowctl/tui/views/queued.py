@@ -7,24 +7,24 @@ from dataclasses import dataclass
 from typing import Any
 
 from flowctl.errors import NotFound
-from flowctl.formatting import plural
-from flowctl.model.messages import Message
-from flowctl.model.naming import DEAD
-from flowctl.services import queue_contents, queues
+from flowctl.model.calls.messages import Message
+from flowctl.model.networks.naming import DEAD
+from flowctl.render.basics.lines import Line, Span
+from flowctl.render.basics.listing import Board, Row, board, in_order
+from flowctl.render.basics.tones import Tone
+from flowctl.render.calls.call_tables import messages
+from flowctl.render.calls.messagepage import message_lines
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
-from flowctl.tui.actions import Action, Effect, Group, change, command
-from flowctl.tui.background_reads import Read
-from flowctl.tui.listview import ListView
-from flowctl.tui.targets import Target, line
-from flowctl.tui.textview import TextView
-from flowctl.tui.view import View
-from flowctl.tui.view_history import ViewPlace
-from flowctl.views.call_tables import messages
-from flowctl.views.lines import Line, Span
-from flowctl.views.listing import Board, Row, board, in_order
-from flowctl.views.messagepage import message_lines
-from flowctl.views.tones import Tone
+from flowctl.services.queues import queue_contents, queues
+from flowctl.text.formatting import plural
+from flowctl.tui.core.actions import Action, Effect, Group, change, command
+from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.listview import ListView
+from flowctl.tui.core.targets import Target, line
+from flowctl.tui.core.textview import TextView
+from flowctl.tui.core.view import View
+from flowctl.tui.core.view_history import ViewPlace
 
 ROWS = 200
 """The maximum number of messages that are listed, oldest first."""

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from flowctl.services import queue_rates
+from flowctl.render.basics.lines import Span
+from flowctl.render.basics.listing import Board, board
+from flowctl.render.basics.tones import Tone
+from flowctl.render.cluster.queue_rates import levels
 from flowctl.services.control import Control
-from flowctl.tui.background_reads import Read
-from flowctl.tui.listview import ListView
-from flowctl.views.lines import Span
-from flowctl.views.listing import Board, board
-from flowctl.views.queue_rates import levels
-from flowctl.views.tones import Tone
+from flowctl.services.monitoring import queue_rates
+from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.listview import ListView
 
 
 class Queues(ListView):

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from typing import Any
 
-from flowctl.formatting import duration, plural
 from flowctl.model.summaries import RunRow
-from flowctl.services import calls
+from flowctl.render.basics.lines import Span
+from flowctl.render.basics.listing import Board, board
+from flowctl.render.basics.tones import Tone
+from flowctl.render.calls.call_tables import summed
+from flowctl.render.calls.waterfall import waterfall
+from flowctl.services.calls import calls
 from flowctl.services.control import Control
-from flowctl.tui.actions import Action, Group
-from flowctl.tui.background_reads import Read
-from flowctl.tui.listview import ListView
-from flowctl.tui.targets import line
-from flowctl.views.call_tables import summed
-from flowctl.views.lines import Span
-from flowctl.views.listing import Board, board
-from flowctl.views.tones import Tone
-from flowctl.views.waterfall import waterfall
+from flowctl.text.formatting import duration, plural
+from flowctl.tui.core.actions import Action, Group
+from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.listview import ListView
+from flowctl.tui.core.targets import line
 
 
 class Trace(ListView):

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from flowctl.errors import InvalidInput
-from flowctl.model.schedule import Overlap, Schedule
-from flowctl.recipe.units import parse_duration
-from flowctl.services import backfills, schedules
+from flowctl.model.networks.schedule import Overlap, Schedule
+from flowctl.recipe.syntax.units import parse_duration
+from flowctl.services.calls import backfills, schedules
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
-from flowctl.tui.actions import Effect, change, command
-from flowctl.tui.listview import ListView
-from flowctl.tui.targets import Target
+from flowctl.tui.core.actions import Effect, change, command
+from flowctl.tui.core.listview import ListView
+from flowctl.tui.core.targets import Target
 
 
 def _pause(control: Control, target: Target, _argument: str) -> str:

@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from flowctl.services import metrics, result_values
+from flowctl.render.basics import lines as text
+from flowctl.render.basics.lines import Line, Span
+from flowctl.render.basics.tones import Tone
+from flowctl.render.cluster.stats import SPANS, charts
 from flowctl.services.control import Control
-from flowctl.tui.actions import Action, Group
-from flowctl.tui.background_reads import Read
-from flowctl.tui.targets import Target, line
-from flowctl.tui.textview import TextView
-from flowctl.tui.view_history import ViewPlace
-from flowctl.views import lines as text
-from flowctl.views.lines import Line, Span
-from flowctl.views.stats import SPANS, charts
-from flowctl.views.tones import Tone
+from flowctl.services.monitoring import metrics, result_values
+from flowctl.tui.core.actions import Action, Group
+from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.targets import Target, line
+from flowctl.tui.core.textview import TextView
+from flowctl.tui.core.view_history import ViewPlace
 
 MEASURED = frozenset({"agent", "worker", "processor", "queue", "plug", "socket"})
 """The kinds of objects that have metrics."""

@@ -5,19 +5,19 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from flowctl.formatting import count, plural
 from flowctl.model.summaries import TreeItem
-from flowctl.services import trees
+from flowctl.render.basics.lines import Span
+from flowctl.render.basics.listing import Row
+from flowctl.render.basics.tones import Tone
+from flowctl.render.cluster.trees import CollapsedRows, Forest, forest, visible
 from flowctl.services.control import Control
-from flowctl.tui.actions import Action, Group
-from flowctl.tui.background_reads import Read
-from flowctl.tui.grid import Grid
-from flowctl.tui.listview import ListView
-from flowctl.tui.targets import Target, line
-from flowctl.views.lines import Span
-from flowctl.views.listing import Row
-from flowctl.views.tones import Tone
-from flowctl.views.trees import CollapsedRows, Forest, forest, visible
+from flowctl.services.monitoring import trees
+from flowctl.text.formatting import count, plural
+from flowctl.tui.core.actions import Action, Group
+from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.listview import ListView
+from flowctl.tui.core.targets import Target, line
+from flowctl.tui.widgets.grid import Grid
 
 _GROWS = frozenset(trees.KINDS)
 _USED = _GROWS - {"network"}

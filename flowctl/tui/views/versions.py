@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from flowctl.tui.actions import Action, Group
-from flowctl.tui.listview import ListView
-from flowctl.tui.targets import line
+from flowctl.tui.core.actions import Action, Group
+from flowctl.tui.core.listview import ListView
+from flowctl.tui.core.targets import line
 
 
 class Versions(ListView):

@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 
 from flowctl.presenters.kinds import page
-from flowctl.services import health, processors
+from flowctl.render.basics.listing import Board, board
+from flowctl.services.cluster import health, processors
 from flowctl.services.control import Control
-from flowctl.tui.background_reads import Read
-from flowctl.tui.listview import ListView
-from flowctl.views.listing import Board, board
+from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.listview import ListView
 
 
 class Workers(ListView):

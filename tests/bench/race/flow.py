@@ -12,9 +12,9 @@ from typing import Any
 import psycopg2
 
 from flowctl import Flow, funnel, pipeline
-from flowctl.model.call_queries import CallFilter
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId, RunId, new_id
-from flowctl.model.messages import Message, Outgoing
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
 from tests.bench.cluster import Cluster

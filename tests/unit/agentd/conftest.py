@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from agentd.worker.frames import Kind
+from agentd.execution.frames import Kind
 from tests.executors import PYTHONS, Bench
 
 

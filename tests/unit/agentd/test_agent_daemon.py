@@ -5,9 +5,9 @@ from types import SimpleNamespace
 from typing import Any
 
 from agentd.daemon import Daemon
-from agentd.event_sources import Builders, ProcessEnded, QueueItem
-from agentd.inputs import AssignmentsRead, Built, DatabaseUnavailable, Exited, Key, Started
-from agentd.machine import Machine
+from agentd.machine.inputs import AssignmentsRead, Built, DatabaseUnavailable, Exited, Key, Started
+from agentd.machine.machine import Machine
+from agentd.supervisor.event_sources import Builders, ProcessEnded, QueueItem
 from flowctl.clock import SystemClock
 from tests.playbook import FIRST, SITE, assigned
 

@@ -4,9 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from agentd.allowed_sources import SourceRefused, check_address, check_patterns, sources
-from flowctl.model.container import Container
-from flowctl.model.flow import ProcessorSpec, Source, SourceKind
+from agentd.provisioning.allowed_sources import (
+    SourceRefused,
+    check_address,
+    check_patterns,
+    sources,
+)
+from flowctl.model.networks.container import Container
+from flowctl.model.networks.flow import ProcessorSpec, Source, SourceKind
 
 CODE = Source(kind=SourceKind.CODE, code="def f(x): return x")
 

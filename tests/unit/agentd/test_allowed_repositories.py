@@ -11,12 +11,12 @@ from pathlib import Path
 
 import pytest
 
-from agentd.allowed_sources import SourceRefused
-from agentd.builds import BuildLog
-from agentd.mirrors import NO_REDIRECTS, git_settings
-from agentd.sources import fetch_code
+from agentd.provisioning.allowed_sources import SourceRefused
+from agentd.provisioning.builds import BuildLog
+from agentd.provisioning.mirrors import NO_REDIRECTS, git_settings
+from agentd.provisioning.sources import fetch_code
 from flowctl.clock import SystemClock
-from flowctl.model.flow import Source, SourceKind
+from flowctl.model.networks.flow import Source, SourceKind
 from tests.unit.agentd.test_submodules import Repositories
 
 pytestmark = pytest.mark.process

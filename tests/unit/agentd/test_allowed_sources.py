@@ -7,9 +7,14 @@ from typing import Any
 
 import pytest
 
-from agentd.allowed_sources import SourceRefused, check_address, check_patterns, sources
+from agentd.provisioning.allowed_sources import (
+    SourceRefused,
+    check_address,
+    check_patterns,
+    sources,
+)
 from flowctl.errors import Misconfigured
-from flowctl.model.flow import ProcessorSpec, Source, SourceKind
+from flowctl.model.networks.flow import ProcessorSpec, Source, SourceKind
 
 SHOP = ("https://git.example.org/shop/*",)
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from agentd.gpu_assignments import Gpu
-from agentd.gpu_detection import detect
+from agentd.host.gpu_assignments import Gpu
+from agentd.host.gpu_detection import detect
 from tests.gpus import nvidia_smi
 
 LISTED = [

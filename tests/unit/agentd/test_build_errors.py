@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from agentd.build_errors import reason_in
-from agentd.builds import BuildLog, run
+from agentd.provisioning.build_errors import reason_in
+from agentd.provisioning.builds import BuildLog, run
 from flowctl.errors import BuildFailed
 
 UV = """

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from agentd.builds import (
+from agentd.provisioning.builds import (
     BuildLog,
     build_lock,
     is_locked,
@@ -77,7 +77,7 @@ def test_the_lock_of_a_killed_builder_is_free_and_its_work_is_swept(tmp_path: Pa
     target = tmp_path / "x"
     code = (
         "import os, sys, signal\nfrom pathlib import Path\n"
-        "from agentd.builds import build_lock, staging_folder\nfrom flowctl.clock import SystemClock\n"
+        "from agentd.provisioning.builds import build_lock, staging_folder\nfrom flowctl.clock import SystemClock\n"
         f"with build_lock(Path({str(target)!r}), clock=SystemClock()), staging_folder(Path({str(target)!r})):\n"
         "    os.kill(os.getpid(), signal.SIGKILL)\n"
     )
@@ -130,7 +130,7 @@ def test_a_long_log_begins_anew(log: BuildLog) -> None:
 def test_a_program_that_never_stops_talking_is_ended(
     log: BuildLog, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("agentd.builds.MAX_OUTPUT", 1 << 20)
+    monkeypatch.setattr("agentd.provisioning.builds.MAX_OUTPUT", 1 << 20)
     with pytest.raises(BuildFailed, match="more than 1 MiB"):
         run(["yes", "x" * 1000], "it", log=log, timeout=PATIENCE)
 

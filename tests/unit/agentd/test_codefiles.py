@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from agentd import codefiles
-from agentd.codefiles import CodeFiles
-from flowctl.model.flow import Source, SourceKind
+from agentd.provisioning import codefiles
+from agentd.provisioning.codefiles import CodeFiles
+from flowctl.model.networks.flow import Source, SourceKind
 
 
 def write(folder: Path, **files: str) -> None:

@@ -12,16 +12,16 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
-from agentd import linux
 from agentd.containers import setup, waiting
 from agentd.containers.launch import ContainedExecutor
 from agentd.containers.waiting import PreparedContainer, WaitingContainer
-from agentd.worker.executor_setup import needs_new_executors, setup_of
-from agentd.worker.frames import Kind, Reader
-from agentd.worker.identity import Identity
-from flowctl.model.container import Container
-from flowctl.model.flow import Source, SourceKind
-from flowctl.model.placement import Assignment
+from agentd.execution.frames import Kind, Reader
+from agentd.execution.identity import Identity
+from agentd.system import linux
+from agentd.worker.executors.executor_setup import needs_new_executors, setup_of
+from flowctl.model.cluster.placement import Assignment
+from flowctl.model.networks.container import Container
+from flowctl.model.networks.flow import Source, SourceKind
 from flowctl.model.states import WorkerStatus
 from tests.inbox import PATIENCE, until
 from tests.playbook import SITE, Playbook, assigned

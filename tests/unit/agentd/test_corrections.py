@@ -7,12 +7,19 @@ from queue import SimpleQueue
 
 from msgspec.structs import replace
 
-from agentd.daemon_actions import BuildEnvironment
-from agentd.event_sources import Builders, QueueItem
-from agentd.inputs import BuildFailure, BuildInputsChanged, Built, BuiltEnvironment, Key, Version
+from agentd.machine.daemon_actions import BuildEnvironment
+from agentd.machine.inputs import (
+    BuildFailure,
+    BuildInputsChanged,
+    Built,
+    BuiltEnvironment,
+    Key,
+    Version,
+)
+from agentd.supervisor.event_sources import Builders, QueueItem
 from flowctl.errors import BuildFailed
-from flowctl.model.flow import Source, SourceKind
-from flowctl.model.placement import Assignment
+from flowctl.model.cluster.placement import Assignment
+from flowctl.model.networks.flow import Source, SourceKind
 from tests import crews
 from tests.inbox import PATIENCE
 from tests.playbook import Playbook, assigned

@@ -6,8 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from agentd import __main__ as agentd
-from agentd.deployment_status import describe
-from agentd.machine import Machine
+from agentd.machine.deployment_status import describe
+from agentd.machine.machine import Machine
 from flowctl.model.states import Desired, WorkerStatus
 from tests.playbook import Playbook, assigned
 

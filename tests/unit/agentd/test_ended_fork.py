@@ -10,12 +10,12 @@ from typing import Any
 
 import pytest
 
-from agentd import worker_processes
-from agentd.daemon_actions import RecordIdle, StartWorker
-from agentd.inputs import BuiltEnvironment, Key, StartFailed, Version
-from agentd.preloaded_process import SpareWorker
-from agentd.worker_processes import WorkerProcesses
-from flowctl.settings import load
+from agentd.machine.daemon_actions import RecordIdle, StartWorker
+from agentd.machine.inputs import BuiltEnvironment, Key, StartFailed, Version
+from agentd.supervisor import worker_processes
+from agentd.supervisor.preloaded_process import SpareWorker
+from agentd.supervisor.worker_processes import WorkerProcesses
+from flowctl.config.settings import load
 from tests.playbook import assigned
 
 KEY, NAME = Key("shop", "parse.deploy1"), "h1.shop.parse.worker.1"

@@ -15,14 +15,14 @@ import pytest
 
 from agentd import environments
 from agentd.environments import build, check_requirements, log_path, prune
-from agentd.inputs import BuiltEnvironment
+from agentd.machine.inputs import BuiltEnvironment
 from flowctl.clock import SystemClock
+from flowctl.config.settings import Settings, load
 from flowctl.errors import BuildFailed
-from flowctl.model.fleet import Deployment
-from flowctl.model.flow import Processor, ProcessorSpec, Source, SourceKind
-from flowctl.model.placement import Assignment
+from flowctl.model.cluster.fleet import Deployment
+from flowctl.model.cluster.placement import Assignment
+from flowctl.model.networks.flow import Processor, ProcessorSpec, Source, SourceKind
 from flowctl.model.states import DeploymentStatus, Desired, ProcessorStatus
-from flowctl.settings import Settings, load
 from tests.inbox import PATIENCE
 from tests.repositories import Repository
 from tests.wheels import local_package, wheel

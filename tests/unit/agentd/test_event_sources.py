@@ -8,9 +8,10 @@ from queue import SimpleQueue
 
 import pytest
 
-from agentd import linux, processes
-from agentd.daemon_actions import BuildEnvironment
-from agentd.event_sources import (
+from agentd.host import processes
+from agentd.machine.daemon_actions import BuildEnvironment
+from agentd.machine.inputs import BuildFailure, Built, BuiltEnvironment, Key, Version
+from agentd.supervisor.event_sources import (
     BUILDS_AT_ONCE,
     Builders,
     ProcessEnded,
@@ -19,10 +20,10 @@ from agentd.event_sources import (
     StatusFileChanged,
     Watcher,
 )
-from agentd.inputs import BuildFailure, Built, BuiltEnvironment, Key, Version
-from agentd.worker.status_file import notify_agent
+from agentd.system import linux
+from agentd.worker.call.status_file import notify_agent
 from flowctl.errors import BuildFailed
-from flowctl.model.placement import Assignment
+from flowctl.model.cluster.placement import Assignment
 from tests.inbox import PATIENCE
 from tests.playbook import assigned
 

@@ -17,9 +17,9 @@ from typing import Any
 import pytest
 
 import agentd
-from agentd import linux
-from agentd.worker.frames import Kind, Reader, pack
-from agentd.worker.launch import PROGRAM
+from agentd.execution.frames import Kind, Reader, pack
+from agentd.execution.launch import PROGRAM
+from agentd.system import linux
 from tests.executors import BASE, Bench, printed, read_all, yields
 from tests.inbox import PATIENCE
 
@@ -702,8 +702,8 @@ def test_it_ends_with_its_parent_even_while_user_code_runs(tmp_path: Path) -> No
     script.write_text(
         "import sys, os, signal\n"
         f"sys.path.insert(0, {str(Path(__file__).resolve().parents[3])!r})\n"
-        "from agentd.worker.frames import Kind, Reader, pack\n"
-        "from agentd.worker.launch import spawn\n"
+        "from agentd.execution.frames import Kind, Reader, pack\n"
+        "from agentd.execution.launch import spawn\n"
         f"launched = spawn({BASE!r}, env={{}}, cwd='/')\n"
         "setup = dict(kind='code', code='def f(x):\\n    print(1)\\n    while True: pass\\n', tasks=['f'])\n"
         "launched.link.sendall(pack(Kind.SETUP, setup) + pack(Kind.CALL, dict(id='c', task='f'), b'1'))\n"

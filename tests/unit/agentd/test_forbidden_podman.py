@@ -14,7 +14,7 @@ from tests.needs import need
 
 USER = "import os; os.geteuid = lambda: 1000; "
 """Whoever runs this test, it is about agents without root."""
-SHOW = "from agentd.resources import measure_host as m; from pathlib import Path; "
+SHOW = "from agentd.host.resources import measure_host as m; from pathlib import Path; "
 SHOW += "r = m(Path('/')); print(repr(r.container_engine), repr(r.forbidden_engine))"
 
 

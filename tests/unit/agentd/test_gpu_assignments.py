@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from agentd.gpu_assignments import (
+from agentd.host.gpu_assignments import (
     AssignedGpus,
     Gpu,
     OfferedGpus,
@@ -135,7 +135,7 @@ def test_a_use_that_cannot_be_recorded_assigns_nothing(
         path.write_bytes(content)
         written.append(path)
 
-    monkeypatch.setattr("agentd.gpu_assignments.write_atomically", write)
+    monkeypatch.setattr("agentd.host.gpu_assignments.write_atomically", write)
     with pytest.raises(OSError, match="No space"):
         assign(folder, 2, "w1")
     assert not written[0].exists()

@@ -9,9 +9,9 @@ from queue import SimpleQueue
 
 import pytest
 
-from agentd import gpu_detection
-from agentd.gpu_assignments import Gpu
-from agentd.gpu_detection import GpuDetection, detect
+from agentd.host import gpu_detection
+from agentd.host.gpu_assignments import Gpu
+from agentd.host.gpu_detection import GpuDetection, detect
 from tests.gpus import nvidia_smi
 from tests.inbox import PATIENCE
 

@@ -10,10 +10,10 @@ import psutil
 import pytest
 
 from agentd import __main__ as agentd
-from agentd import gpu_assignments, host_offer, resources
-from agentd.gpu_assignments import Gpu
-from agentd.host_offer import HostOffer, parse_gpus, parse_memory
-from flowctl.model.reservations import Offer
+from agentd.host import gpu_assignments, host_offer, resources
+from agentd.host.gpu_assignments import Gpu
+from agentd.host.host_offer import HostOffer, parse_gpus, parse_memory
+from flowctl.model.networks.reservations import Offer
 from tests.gpus import nvidia_smi
 from tests.inbox import until
 

@@ -6,9 +6,9 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from agentd.idle_deployments import WAKING, served, spare_interpreter
-from agentd.inputs import IdleRecovered, Key, MessageArrived
-from flowctl.model.placement import Assignment
+from agentd.machine.idle_deployments import WAKING, served, spare_interpreter
+from agentd.machine.inputs import IdleRecovered, Key, MessageArrived
+from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import Desired, WorkerStatus
 from tests.flows import plug, socket
 from tests.playbook import SITE, Playbook, assigned
@@ -184,7 +184,7 @@ def test_time_costs_nothing_for_an_idle_deployment(monkeypatch) -> None:
     idle(play, rarely_called())
     decided: list[object] = []
     monkeypatch.setattr(
-        "agentd.machine.decide", lambda state, *_, **__: decided.append(state) or []
+        "agentd.machine.machine.decide", lambda state, *_, **__: decided.append(state) or []
     )
     play.waits(60)
     assert decided == []

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from agentd.instance_lock import claim
+from agentd.system.instance_lock import claim
 from flowctl.errors import Conflict
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from agentd.inputs import Key, Tick, Version
+from agentd.machine.inputs import Key, Tick, Version
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
 from tests.playbook import Playbook, assigned
 

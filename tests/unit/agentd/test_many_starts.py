@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agentd.machine import Machine
+from agentd.machine.machine import Machine
 from flowctl.model.states import Desired, WorkerStatus
 from tests.playbook import Playbook, assigned
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from agentd.inputs import AssignmentsRead, DatabaseUnavailable
+from agentd.machine.inputs import AssignmentsRead, DatabaseUnavailable
 from flowctl.errors import Misconfigured
 from tests.unit.agentd.test_state_sync import Bench
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from agentd.worker.frames import Kind
+from agentd.execution.frames import Kind
 
 pytestmark = pytest.mark.process
 

@@ -9,8 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from agentd import linux, processes
-from agentd.processes import Identity
+from agentd.host import processes
+from agentd.host.processes import Identity
+from agentd.system import linux
 from tests.inbox import PATIENCE, until
 
 SLEEP = [sys.executable, "-S", "-c", "import time; print('up', flush=True); time.sleep(100)"]

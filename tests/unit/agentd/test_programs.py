@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from agentd import linux
-from agentd.worker.frames import Frame, Kind, pack
+from agentd.execution.frames import Frame, Kind, pack
+from agentd.system import linux
 from tests.executors import Bench, printed
 from tests.inbox import PATIENCE
 

@@ -3,7 +3,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from agentd import resources
+from agentd.host import resources
 
 
 def test_the_host_is_measured(tmp_path: Path) -> None:

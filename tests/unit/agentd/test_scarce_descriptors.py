@@ -14,8 +14,8 @@ import pytest
 
 from agentd.containers.launch import ContainedExecutor
 from agentd.containers.waiting import StartFailed
-from agentd.worker.launch import spawn
-from agentd.worker.permits import Permits
+from agentd.execution.launch import spawn
+from agentd.worker.executors.permits import Permits
 
 
 class FailingContainer:

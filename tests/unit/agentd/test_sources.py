@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from agentd.builds import BuildLog
-from agentd.git_urls import check_ref, check_url, passwords
-from agentd.sources import Code, fetch_code
+from agentd.provisioning.builds import BuildLog
+from agentd.provisioning.git_urls import check_ref, check_url, passwords
+from agentd.provisioning.sources import Code, fetch_code
 from flowctl.clock import SystemClock
 from flowctl.errors import BuildFailed
-from flowctl.model.flow import Source, SourceKind
+from flowctl.model.networks.flow import Source, SourceKind
 from tests.servers.ports import free_port
 
 pytestmark = pytest.mark.process

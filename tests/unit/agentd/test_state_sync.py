@@ -12,18 +12,18 @@ from typing import Any
 
 import pytest
 
-from agentd.daemon_actions import (
+from agentd.machine.daemon_actions import (
     DeleteWorker,
     FinishDeployment,
     ReportAgent,
     ReportDeployment,
     ReportWorker,
 )
-from agentd.event_sources import QueueItem
-from agentd.inputs import AssignmentsRead, DatabaseUnavailable, Key
+from agentd.machine.inputs import AssignmentsRead, DatabaseUnavailable, Key
 from agentd.state_sync import POLL, StateSync, describe_agent
+from agentd.supervisor.event_sources import QueueItem
 from flowctl.errors import FlowError, NotFound, SchemaMismatch, StateUnavailable
-from flowctl.model.reports import WorkerBeat
+from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
 from tests.fleets import agent
 from tests.playbook import assigned

@@ -7,10 +7,10 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from agentd.files import write_atomically
-from agentd.inputs import BuiltEnvironment, Key, Version
-from agentd.processes import Identity
-from agentd.worker_registry import RegistryEntry, WorkerRegistry
+from agentd.host.processes import Identity
+from agentd.machine.inputs import BuiltEnvironment, Key, Version
+from agentd.supervisor.worker_registry import RegistryEntry, WorkerRegistry
+from agentd.system.files import write_atomically
 
 ENTRY = RegistryEntry(
     name="h1.shop.parse.worker.1",

@@ -7,7 +7,7 @@ from datetime import timedelta
 from typing import Any
 
 from flowctl.api.openapi import document
-from flowctl.model.flow import Socket, SocketSpec
+from flowctl.model.networks.flow import Socket, SocketSpec
 from tests.stores import NOON
 
 

@@ -9,8 +9,8 @@ import pytest
 from msgspec import structs
 
 from flowctl.api.openapi import document, requires_body, takes_text
-from flowctl.model.flow import Argument, Socket, SocketSpec, Task
-from flowctl.recipe.functions import functions
+from flowctl.model.networks.flow import Argument, Socket, SocketSpec, Task
+from flowctl.recipe.syntax.functions import functions
 from tests.stores import NOON
 
 SOCKET = Socket(

@@ -10,8 +10,8 @@ from starlette.requests import Request
 from flowctl.api.reading import Reading
 from flowctl.client.session import ClientSession
 from flowctl.errors import NotFound
-from flowctl.services import recipes
 from flowctl.services.control import Control
+from flowctl.services.networks import recipes
 from tests.stores import shop
 
 

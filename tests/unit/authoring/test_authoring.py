@@ -20,11 +20,11 @@ from flowctl.authoring import (
     values,
 )
 from flowctl.errors import InvalidInput
-from flowctl.model.nodes import CANVASES
+from flowctl.model.networks.nodes import CANVASES
 from flowctl.model.synonyms import OLDER
-from flowctl.recipe import schema
-from flowctl.recipe.kinds import Forms, Record
-from flowctl.recipe.parse import parse
+from flowctl.recipe.load.parse import parse
+from flowctl.recipe.syntax import schema
+from flowctl.recipe.syntax.kinds import Forms, Record
 
 
 @processor(requirements=["httpx"], env={"A": "b"})

@@ -6,8 +6,8 @@ import pytest
 
 from flowctl.broker.properties import MAX_BODY, MAX_HEADERS, from_properties, salvage, to_properties
 from flowctl.errors import Malformed, TooLarge
+from flowctl.model.calls.messages import Gather, Message
 from flowctl.model.ids import CallId, RunId
-from flowctl.model.messages import Gather, Message
 
 
 def message(**fields: object) -> Message:

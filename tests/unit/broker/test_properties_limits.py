@@ -6,8 +6,8 @@ import pytest
 
 from flowctl.broker.properties import from_properties, salvage, to_properties
 from flowctl.errors import Malformed
+from flowctl.model.calls.messages import Message
 from flowctl.model.ids import CallId, RunId
-from flowctl.model.messages import Message
 
 LONG = "x" * 2700
 

@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.cli.backup import _output
+from flowctl.cli.commands.backup import _output
 from flowctl.errors import InvalidInput, Refused
 
 WRITING = """
 import sys, time
 from flowctl.__main__ import main
-from flowctl.services import backups
+from flowctl.services.maintenance import backups
 
 def write(*_arguments):
     print("writing", flush=True)

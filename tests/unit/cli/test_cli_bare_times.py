@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from flowctl.api.openapi import document
-from flowctl.cli.parameters import moment
+from flowctl.cli.frame.parameters import moment
 from flowctl.errors import InvalidInput
 
 NOW = datetime(2026, 11, 5, 12, 30, tzinfo=UTC)

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.config.settings import load
 from flowctl.services.control import open_control
-from flowctl.settings import load
 from tests import stores
 from tests.command import Command
 

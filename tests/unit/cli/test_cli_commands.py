@@ -4,7 +4,7 @@ import pytest
 import typer
 
 from flowctl.cli.app import COMMANDS, app
-from flowctl.cli.lazy import load
+from flowctl.cli.frame.lazy import load
 
 
 @pytest.mark.parametrize("name", COMMANDS)

@@ -9,19 +9,15 @@ from typing import Any
 import pytest
 
 from flowctl.cli.app import COMMANDS
-from flowctl.cli.lazy import load
-from flowctl.services import (
-    calls,
-    database,
-    library,
-    processors,
-    queues,
-    recipes,
-    sockets,
-    trash,
-)
+from flowctl.cli.frame.lazy import load
+from flowctl.config.settings import load as load_settings
+from flowctl.services.calls import calls
+from flowctl.services.cluster import processors
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load as load_settings
+from flowctl.services.editing import library
+from flowctl.services.maintenance import database
+from flowctl.services.networks import recipes, sockets
+from flowctl.services.queues import queues, trash
 from tests import stores
 from tests.command import Command
 from tests.screen import home, shop

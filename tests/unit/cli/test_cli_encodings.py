@@ -10,14 +10,14 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.recipe.dump import document
+from flowctl.recipe.load.dump import document
 
 VALUE = {"name": "Zoë 👩‍🔧", "plain": "x", "Straße": [1.5, None]}
 PROGRAM = """
 import sys
-from flowctl.cli.flags import Flags, OutputFormat
-from flowctl.cli.output import emit, show_document
-from flowctl.cli.streams import open_all
+from flowctl.cli.frame.flags import Flags, OutputFormat
+from flowctl.cli.frame.output import emit, show_document
+from flowctl.cli.frame.streams import open_all
 open_all()
 if sys.argv[1] == "text":
     emit("Zoë 👩‍🔧\\n")

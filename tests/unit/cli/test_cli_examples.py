@@ -11,8 +11,8 @@ import pytest
 import typer
 
 from flowctl.cli.app import COMMANDS, app
-from flowctl.cli.flags import hoist
-from flowctl.cli.lazy import load
+from flowctl.cli.frame.flags import hoist
+from flowctl.cli.frame.lazy import load
 
 
 def commands(command: Any, path: str) -> Iterator[tuple[str, Any]]:
@@ -25,7 +25,7 @@ def commands(command: Any, path: str) -> Iterator[tuple[str, Any]]:
 PUBLIC = {
     path: command
     for name, place in COMMANDS.items()
-    if place.module != "flowctl.cli.resident"
+    if place.module != "flowctl.cli.commands.resident"
     for path, command in commands(load(place, name), name)
 }
 """All commands except those that only `flowctl host` runs."""

@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-from flowctl.views.kinds import KINDS
+from flowctl.render.basics.kinds import KINDS
 from tests.command import Command
 
 

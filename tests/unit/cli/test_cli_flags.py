@@ -2,7 +2,7 @@
 
 import pytest
 
-from flowctl.cli.flags import Color, colorful, hoist, wants_json
+from flowctl.cli.frame.flags import Color, colorful, hoist, wants_json
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.services import networks, operations
+from flowctl.services import operations
+from flowctl.services.networks import networks
 from tests.command import Command
 from tests.screen import home, shop
 

@@ -6,8 +6,8 @@ import io
 
 import pytest
 
-from flowctl.cli.flags import Flags
-from flowctl.cli.host_progress import HostProgress
+from flowctl.cli.frame.flags import Flags
+from flowctl.cli.frame.host_progress import HostProgress
 
 
 class Terminal(io.StringIO):

@@ -10,12 +10,13 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.config.settings import load
+from flowctl.model.calls.messages import Failure, Payload
 from flowctl.model.ids import RunId
-from flowctl.model.messages import Failure
 from flowctl.model.states import CallStatus
-from flowctl.services import calls, sockets
+from flowctl.services.calls import calls
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
+from flowctl.services.networks import sockets
 from tests.command import PATIENCE, Command
 from tests.stores import apply, finished, shop
 
@@ -35,7 +36,7 @@ def home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Command, Co
         record(
             control, "f", COUNT, status=CallStatus.FAILED, failure=Failure(type="E", message="=1+1")
         )
-        payloads = [calls.Payload(body=b"%d" % number) for number in range(COUNT)]
+        payloads = [Payload(body=b"%d" % number) for number in range(COUNT)]
         calls.send(control, sockets.find(control, "store.save"), payloads)
         yield Command(place), control
 

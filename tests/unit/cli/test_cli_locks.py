@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.model.journal import Author
-from flowctl.services import locks
+from flowctl.model.cluster.journal import Author
+from flowctl.services.cluster import locks
 from tests.command import Command
 from tests.screen import home, shop
 

@@ -6,9 +6,9 @@ from datetime import UTC, datetime
 import pytest
 import yaml
 
-from flowctl.cli.flags import Color, Flags, OutputFormat
-from flowctl.cli.output import grid, show_sheet, show_table, tinted
-from flowctl.views.table import Field, Sheet, build
+from flowctl.cli.frame.flags import Color, Flags, OutputFormat
+from flowctl.cli.frame.output import grid, show_sheet, show_table, tinted
+from flowctl.render.basics.table import Field, Sheet, build
 
 NOW = datetime(2026, 11, 5, tzinfo=UTC)
 FIELDS = (

@@ -11,11 +11,11 @@ from datetime import UTC, datetime
 import pytest
 import yaml
 
-from flowctl.cli.flags import Flags, OutputFormat
-from flowctl.cli.output import json_text, show_lines, show_pages, show_rows, show_table
+from flowctl.cli.frame.flags import Flags, OutputFormat
+from flowctl.cli.frame.output import json_text, show_lines, show_pages, show_rows, show_table
 from flowctl.errors import InvalidInput
-from flowctl.views.table import Field, Table, build, listing
-from flowctl.views.yaml import to_yaml
+from flowctl.render.basics.table import Field, Table, build, listing
+from flowctl.render.basics.yaml import to_yaml
 
 NOW = datetime(2026, 11, 5, tzinfo=UTC)
 FIELDS = (

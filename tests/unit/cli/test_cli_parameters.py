@@ -4,13 +4,13 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from flowctl.cli.explain import find
-from flowctl.cli.options import pairs, schedule_of
-from flowctl.cli.parameters import moment, seconds
-from flowctl.cli.watch import changed
+from flowctl.cli.commands.explain import find
+from flowctl.cli.frame.options import pairs, schedule_of
+from flowctl.cli.frame.parameters import moment, seconds
+from flowctl.cli.frame.watch import changed
 from flowctl.errors import InvalidInput, NotFound
-from flowctl.recipe.schema import describe
-from flowctl.services.processors import target_cpus
+from flowctl.recipe.syntax.schema import describe
+from flowctl.services.cluster.processors import target_cpus
 
 NOW = datetime(2026, 11, 5, 12, 0, tzinfo=UTC)
 

@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from flowctl.errors import InvalidInput
-from flowctl.recipe.times import moment
+from flowctl.recipe.syntax.times import moment
 
 NOW = datetime(2026, 11, 5, 12, 0, tzinfo=UTC)
 

@@ -4,10 +4,10 @@ import io
 
 import pytest
 
-from flowctl.cli.line_input import open_input
-from flowctl.cli.piping import ids_of, lines_of, payloads_of
+from flowctl.cli.frame.line_input import open_input
+from flowctl.cli.frame.piping import ids_of, lines_of, payloads_of
 from flowctl.errors import InvalidInput
-from flowctl.services.calls import bytes_payload, json_payload
+from flowctl.services.calls.calls import bytes_payload, json_payload
 
 
 class Piped(io.TextIOWrapper):

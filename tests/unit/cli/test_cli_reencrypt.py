@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.config.settings import load
+from flowctl.services.access.secret_keys import PrivateKeys
 from flowctl.services.control import open_control
-from flowctl.services.secret_keys import PrivateKeys
-from flowctl.settings import load
 from tests.command import Command
 
 RECIPE = """

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.model.alerts import Alert
+from flowctl.model.cluster.alerts import Alert
 from tests.command import Command
 from tests.screen import home, shop
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.cli.streams import is_unwritable, tell
+from flowctl.cli.frame.streams import is_unwritable, tell
 
 
 def test_talk_to_a_full_disk_is_dropped(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -9,7 +9,7 @@ import typer
 from msgspec import Struct
 from typer.testing import CliRunner
 
-from flowctl.cli.options import field_options, with_given
+from flowctl.cli.frame.options import field_options, with_given
 from flowctl.errors import InvalidInput
 from flowctl.model.declarations import CommandOption, RecipeKey
 

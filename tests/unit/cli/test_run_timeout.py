@@ -9,7 +9,7 @@ import pytest
 from flowctl import clock
 from flowctl.cli import app as shell
 from flowctl.errors import TimedOut
-from flowctl.services import local, run_recipe
+from flowctl.services.local import local, run_recipe
 
 RECIPE = """
 version: 1

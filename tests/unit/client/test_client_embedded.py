@@ -13,9 +13,9 @@ from starlette.requests import Request
 from flowctl.api.access import Limits
 from flowctl.api.calls import Calls
 from flowctl.client import Flow, streams
-from flowctl.model.access import Role
+from flowctl.model.cluster.access import Role
 from flowctl.model.ids import RunId
-from flowctl.services import tokens
+from flowctl.services.access import tokens
 from tests.stores import finished
 
 CODE = "source: {code: 'def f(n): return n'}"

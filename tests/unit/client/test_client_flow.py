@@ -22,10 +22,10 @@ from flowctl.errors import (
     Refused,
     TimedOut,
 )
-from flowctl.model.commits import Finished
-from flowctl.model.flow import NetworkSpec
+from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.messages import Failure
 from flowctl.model.ids import CallId, RunId
-from flowctl.model.messages import Failure
+from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.states import CallStatus
 from tests.inbox import PATIENCE
 from tests.stores import call

@@ -1,7 +1,7 @@
 """Canvases as they are written in Python."""
 
 from flowctl import Flow, parallel, pipeline
-from flowctl.model.canvas import Pipeline
+from flowctl.model.calls.canvas import Pipeline
 
 
 def test_a_row_of_bars_is_one_pipeline_however_it_is_bracketed() -> None:

@@ -8,11 +8,11 @@ import pytest
 
 from flowctl.client import session
 from flowctl.client.session import ClientSession
+from flowctl.config.settings import load
 from flowctl.errors import NotFound
-from flowctl.model.flow import Socket, Task
-from flowctl.services import sockets
+from flowctl.model.networks.flow import Socket, Task
 from flowctl.services.control import Control
-from flowctl.settings import load
+from flowctl.services.networks import sockets
 from flowctl.state.store import open_store
 from tests.stores import apply, processor, shop
 

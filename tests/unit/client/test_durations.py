@@ -10,8 +10,8 @@ from flowctl import Flow
 from flowctl.authoring import processor, socket
 from flowctl.client.durations import delay_seconds, timeout_seconds
 from flowctl.errors import InvalidInput, TimedOut
-from flowctl.services import python_flows
 from flowctl.services.control import Control
+from flowctl.services.networks import python_flows
 from tests import stores
 
 

@@ -2,8 +2,8 @@
 
 from flowctl.graph.build import VertexKind, around, build
 from flowctl.graph.picture import Options, draw
-from flowctl.recipe.parse import parse
-from flowctl.services import flow_graphs
+from flowctl.recipe.load.parse import parse
+from flowctl.services.monitoring import flow_graphs
 from tests.drawings import R1, graph, overlay, read, topology_of
 
 RECIPE = """

@@ -11,7 +11,7 @@ from flowctl.graph.frames import Area, frames
 from flowctl.graph.layout import Orient
 from flowctl.graph.picture import Drawing, Options, draw, text
 from flowctl.graph.svg import svg
-from flowctl.recipe.parse import parse
+from flowctl.recipe.load.parse import parse
 from tests.drawings import R1, graph, topology_of
 
 GROUPS = {

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from flowctl.graph.build import VertexKind, build
 from flowctl.graph.picture import Options, draw
-from flowctl.recipe.parse import parse
+from flowctl.recipe.load.parse import parse
 from tests.drawings import topology_of
 
 RECIPE = """

@@ -10,8 +10,8 @@ from flowctl.graph.glyphs import UNICODE
 from flowctl.graph.labels import Level
 from flowctl.graph.layout import Orient
 from flowctl.graph.picture import Options, draw, text
-from flowctl.recipe.parse import parse
-from flowctl.services import flow_graphs
+from flowctl.recipe.load.parse import parse
+from flowctl.services.monitoring import flow_graphs
 from tests.drawings import R1, graph, overlay, read, topology_of
 from tests.picture import Reader, Unreadable
 

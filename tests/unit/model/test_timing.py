@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from flowctl.model.timing import CallTimes, WorkerTimes
+from flowctl.model.calls.timing import CallTimes, WorkerTimes
 
 WORKER = WorkerTimes(
     boot_id="here", delivered=11.0, received=11.5, started=12.0, ran=3.0, ended=16.0, committing=17.0, committed=19.0,

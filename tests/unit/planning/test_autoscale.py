@@ -1,6 +1,6 @@
 import pytest
 
-from flowctl.model.limits import Scale
+from flowctl.model.networks.limits import Scale
 from flowctl.planning.autoscale import Demand, autoscale, needed_concurrency
 
 SCALE = Scale(min=0, max=5, queue=100, cooldown=60)

@@ -7,8 +7,8 @@ from collections.abc import Iterable
 
 import pytest
 
-from flowctl.model.canvas import BOUND, Node, Path, Step, path_text
-from flowctl.model.messages import Failure
+from flowctl.model.calls.canvas import BOUND, Node, Path, Step, path_text
+from flowctl.model.calls.messages import Failure
 from flowctl.planning.canvas import (
     Arrive,
     Break,

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from flowctl.model.container import Container
-from flowctl.model.fleet import Resources
+from flowctl.model.cluster.fleet import Resources
+from flowctl.model.networks.container import Container
 from flowctl.planning.free_capacity import FreeCapacity
 from flowctl.planning.shortage import why_unplaced
 from tests import fleets

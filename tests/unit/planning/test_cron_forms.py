@@ -4,9 +4,9 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from flowctl.model.schedule import Schedule
+from flowctl.model.networks.schedule import Schedule
 from flowctl.planning.schedule import times_between
-from flowctl.recipe.schedules import cron_problem
+from flowctl.recipe.load.schedules import cron_problem
 
 START = datetime(2025, 12, 20, tzinfo=UTC)
 

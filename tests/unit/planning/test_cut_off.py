@@ -1,7 +1,7 @@
 """Work leaves agents that cannot do it, if others have room."""
 
-from flowctl.model.fleet import Resources
-from flowctl.model.placement import Create, Retire
+from flowctl.model.cluster.fleet import Resources
+from flowctl.model.cluster.placement import Create, Retire
 from flowctl.model.states import DeploymentStatus, WorkerStatus
 from flowctl.planning.cut_off import plan_around, stalled
 from tests.fleets import agent, deployment, fleet, processor, worker

@@ -1,4 +1,4 @@
-from flowctl.model.limits import Scale
+from flowctl.model.networks.limits import Scale
 from flowctl.model.states import Desired
 from flowctl.planning.desired_concurrency import bounded, is_eligible, target_concurrency
 from tests.fleets import agent, processor

@@ -1,7 +1,7 @@
 from collections import Counter
 
-from flowctl.model.limits import Scale
-from flowctl.model.placement import Create, Resize, Retire
+from flowctl.model.cluster.placement import Create, Resize, Retire
+from flowctl.model.networks.limits import Scale
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired
 from flowctl.planning.placement import plan
 from tests.fleets import agent, deployment, fleet, processor, taken

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from flowctl.model.fleet import Agent, Resources
-from flowctl.model.placement import Create, Resize, Retire
-from flowctl.model.reservations import Offer, Reservation
+from flowctl.model.cluster.fleet import Agent, Resources
+from flowctl.model.cluster.placement import Create, Resize, Retire
+from flowctl.model.networks.reservations import Offer, Reservation
 from flowctl.model.states import Desired
 from flowctl.planning.placement import plan
 from tests import fleets

@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from flowctl.errors import InvalidInput
-from flowctl.model.schedule import Catchup, Schedule
+from flowctl.model.networks.schedule import Catchup, Schedule
 from flowctl.planning import schedule as schedule_module
 from flowctl.planning.schedule import AT_ONCE, MissedTimes, missed_times, next_due, times_to_fire
 

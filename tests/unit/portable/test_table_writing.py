@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from flowctl.cli.flags import Flags
-from flowctl.cli.output import show_rows
+from flowctl.cli.frame.flags import Flags
+from flowctl.cli.frame.output import show_rows
 from flowctl.portable import tables
 
 

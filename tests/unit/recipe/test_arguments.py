@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from flowctl.model.flow import Join, JoinMode, NetworkSpec, PlugSpec
-from flowctl.recipe.arguments import unfed
-from flowctl.recipe.connections import connected
-from flowctl.recipe.parse import parse
+from flowctl.model.networks.flow import Join, JoinMode, NetworkSpec, PlugSpec
+from flowctl.recipe.editing.connections import connected
+from flowctl.recipe.load.arguments import unfed
+from flowctl.recipe.load.parse import parse
 
 ORDER = parse("""
 network: n

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from flowctl.model.limits import Scale
-from flowctl.recipe.build import build, default_cpus, default_module, default_task
-from flowctl.recipe.diagnostics import Notes
+from flowctl.model.networks.limits import Scale
+from flowctl.recipe.load.build import build, default_cpus, default_module, default_task
+from flowctl.recipe.syntax.diagnostics import Notes
 
 
 @pytest.mark.parametrize(

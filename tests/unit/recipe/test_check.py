@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from flowctl.errors import RecipeError
-from flowctl.recipe.parse import parse
+from flowctl.recipe.load.parse import parse
 
 HEAD = "network: n\nprocessors: {a: {source: {command: cat}, REST}}\n"
 

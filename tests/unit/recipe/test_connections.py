@@ -6,10 +6,10 @@ import pytest
 from msgspec.structs import replace
 
 from flowctl.errors import RecipeError
-from flowctl.model.flow import NetworkSpec, PlugKind, PlugSpec
-from flowctl.recipe.connections import possible_plugs
-from flowctl.recipe.parse import parse
-from flowctl.recipe.validate import validate
+from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec
+from flowctl.recipe.editing.connections import possible_plugs
+from flowctl.recipe.load.parse import parse
+from flowctl.recipe.load.validate import validate
 
 NETWORK = parse("""
 network: n

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from flowctl.model.flow import NetworkSpec
-from flowctl.model.naming import plug_name
-from flowctl.recipe.copies import free_names, inner_plugs, with_copies
-from flowctl.recipe.parse import parse
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.model.networks.naming import plug_name
+from flowctl.recipe.changes.copies import free_names, inner_plugs, with_copies
+from flowctl.recipe.load.parse import parse
 
 SHOP = """
 version: 1

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from flowctl.recipe.diagnostics import Notes
-from flowctl.recipe.document import Position
+from flowctl.recipe.syntax.diagnostics import Notes
+from flowctl.recipe.syntax.document import Position
 
 
 def test_a_path_without_a_place_takes_that_of_what_holds_it() -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import structs
 
-from flowctl.model.flow import (
+from flowctl.model.networks.flow import (
     DeploymentSpec,
     NetworkSpec,
     PlugSpec,
@@ -13,8 +13,8 @@ from flowctl.model.flow import (
     Source,
     SourceKind,
 )
-from flowctl.model.limits import QueueLimits
-from flowctl.recipe.diff import Changes, diff
+from flowctl.model.networks.limits import QueueLimits
+from flowctl.recipe.changes.diff import Changes, diff
 
 SOURCE = Source(kind=SourceKind.PATH, path="/x", module="m")
 ROWS = SocketSpec(name="rows", task="rows")

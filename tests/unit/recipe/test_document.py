@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from flowctl.recipe.document import Listing, MappingNode, Position, Scalar, name_of, resolve
+from flowctl.recipe.syntax.document import Listing, MappingNode, Position, Scalar, name_of, resolve
 
 HERE = Position(1, 1)
 

@@ -8,12 +8,17 @@ from msgspec.structs import replace
 
 from flowctl import decoding
 from flowctl.errors import Conflict
-from flowctl.model.flow import NetworkSpec, PlugSpec, SocketSpec
-from flowctl.model.limits import Scale
-from flowctl.model.nodes import ProcessorType
-from flowctl.recipe import draft as drafted
-from flowctl.recipe.draft import Draft
-from flowctl.recipe.draft_edits import offered, with_functions, with_new_name, with_processor
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec, SocketSpec
+from flowctl.model.networks.limits import Scale
+from flowctl.model.networks.nodes import ProcessorType
+from flowctl.recipe.editing import draft as drafted
+from flowctl.recipe.editing.draft import Draft
+from flowctl.recipe.editing.draft_edits import (
+    offered,
+    with_functions,
+    with_new_name,
+    with_processor,
+)
 from tests.stores import processor, shop
 
 

@@ -6,12 +6,12 @@ import pytest
 from msgspec import structs
 
 from flowctl.errors import Conflict
-from flowctl.model.flow import NetworkSpec, PlugSpec
-from flowctl.model.naming import plug_name
-from flowctl.recipe import draft as drafted
-from flowctl.recipe.draft import Draft
-from flowctl.recipe.draft_edits import renamed_live, with_processor
-from flowctl.services.network_edits import with_parts, without_plug, without_processor
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec
+from flowctl.model.networks.naming import plug_name
+from flowctl.recipe.editing import draft as drafted
+from flowctl.recipe.editing.draft import Draft
+from flowctl.recipe.editing.draft_edits import renamed_live, with_processor
+from flowctl.services.networks.network_edits import with_parts, without_plug, without_processor
 from tests.stores import processor, shop
 
 NEW_PLUG = PlugSpec(source="tax.add", target="store.save")

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from flowctl.model.flow import NetworkSpec
-from flowctl.model.limits import Scale
-from flowctl.recipe import draft as drafted
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.model.networks.limits import Scale
+from flowctl.recipe.editing import draft as drafted
 from tests.stores import processor, shop
 
 

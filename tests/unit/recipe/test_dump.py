@@ -6,10 +6,10 @@ import json
 
 import pytest
 
-from flowctl.model.flow import NetworkSpec, ProcessorSpec, SocketSpec, Source, SourceKind
-from flowctl.model.schedule import Schedule
-from flowctl.recipe.dump import document, dump
-from flowctl.recipe.parse import parse
+from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SocketSpec, Source, SourceKind
+from flowctl.model.networks.schedule import Schedule
+from flowctl.recipe.load.dump import document, dump
+from flowctl.recipe.load.parse import parse
 
 SHOP = """\
 version: 1

@@ -6,12 +6,12 @@ import pytest
 from msgspec import structs
 
 from flowctl.errors import RecipeError
-from flowctl.model.flow import NetworkSpec, ProcessorSpec
-from flowctl.model.nodes import Inline, InlineKind, ProcessorType
-from flowctl.recipe.nodes import no_source
-from flowctl.recipe.parse import parse
-from flowctl.recipe.validate import validate
-from flowctl.recipe.validate_edit import validate_edit
+from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
+from flowctl.model.networks.nodes import Inline, InlineKind, ProcessorType
+from flowctl.recipe.load.nodes import no_source
+from flowctl.recipe.load.parse import parse
+from flowctl.recipe.load.validate import validate
+from flowctl.recipe.load.validate_edit import validate_edit
 
 SHOP = parse("""
 network: shop

@@ -6,13 +6,13 @@ import pytest
 from msgspec import structs
 
 from flowctl.errors import NotFound, RecipeError
-from flowctl.model.embedding import declared
-from flowctl.model.flow import NetworkSpec, PlugKind
-from flowctl.model.naming import named_target, plug_name
-from flowctl.recipe.diagnostics import Notes
-from flowctl.recipe.dump import dump
-from flowctl.recipe.embedding import entry, expanded, with_copies
-from flowctl.recipe.parse import parse
+from flowctl.model.networks.embedding import declared
+from flowctl.model.networks.flow import NetworkSpec, PlugKind
+from flowctl.model.networks.naming import named_target, plug_name
+from flowctl.recipe.load.dump import dump
+from flowctl.recipe.load.embedding import entry, expanded, with_copies
+from flowctl.recipe.load.parse import parse
+from flowctl.recipe.syntax.diagnostics import Notes
 
 CODE = "{source: {code: 'def f(n, m=0): return n'}, sockets: {%s}}"
 BILLING = f"""\

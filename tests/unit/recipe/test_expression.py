@@ -10,9 +10,9 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from flowctl.errors import InvalidInput
-from flowctl.model.canvas import Funnel, Node, Parallel, Pipeline, Segment, Step
-from flowctl.recipe import expression
-from flowctl.recipe.expression import read, write
+from flowctl.model.calls.canvas import Funnel, Node, Parallel, Pipeline, Segment, Step
+from flowctl.recipe.syntax import expression
+from flowctl.recipe.syntax.expression import read, write
 
 steps = st.builds(
     Step,

@@ -4,11 +4,11 @@ import pytest
 
 from flowctl.errors import RecipeError
 from flowctl.model.declarations import declared_fields
-from flowctl.model.flow import NetworkSpec, ProcessorSpec
-from flowctl.recipe import form
-from flowctl.recipe.build import KEYS_OF_EMBEDDED
-from flowctl.recipe.form import Field, path_of, set_text, with_settings
-from flowctl.recipe.parse import parse
+from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
+from flowctl.recipe.editing import form
+from flowctl.recipe.editing.form import Field, path_of, set_text, with_settings
+from flowctl.recipe.load.build import KEYS_OF_EMBEDDED
+from flowctl.recipe.load.parse import parse
 
 NETWORK = parse("""
 network: shop

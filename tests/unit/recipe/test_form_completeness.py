@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from flowctl.model.flow import NetworkSpec
-from flowctl.model.nodes import ProcessorType
-from flowctl.recipe.form import Setting, fields, set_text, with_settings
-from flowctl.recipe.form_document import Path
-from flowctl.recipe.parse import parse
-from flowctl.recipe.schema import SOURCE, describe
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.model.networks.nodes import ProcessorType
+from flowctl.recipe.editing.form import Setting, fields, set_text, with_settings
+from flowctl.recipe.editing.form_document import Path
+from flowctl.recipe.load.parse import parse
+from flowctl.recipe.syntax.schema import SOURCE, describe
 
 EMPTY = NetworkSpec(name="shop")
 ELSEWHERE = {

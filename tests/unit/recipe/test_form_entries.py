@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from flowctl.errors import FlowError, RecipeError
-from flowctl.model.flow import NetworkSpec
-from flowctl.recipe.form import Setting, fields, followed, is_about, set_text, with_settings
-from flowctl.recipe.form_document import Path
-from flowctl.recipe.parse import parse
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.recipe.editing.form import Setting, fields, followed, is_about, set_text, with_settings
+from flowctl.recipe.editing.form_document import Path
+from flowctl.recipe.load.parse import parse
 
 SHOP = parse("""
 network: shop

@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from flowctl.errors import RecipeError
-from flowctl.model.flow import NetworkSpec
-from flowctl.recipe import form
-from flowctl.recipe.form import Setting, with_settings
-from flowctl.recipe.form_text import typed
-from flowctl.recipe.kinds import Anything
-from flowctl.recipe.parse import parse
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.recipe.editing import form
+from flowctl.recipe.editing.form import Setting, with_settings
+from flowctl.recipe.editing.form_text import typed
+from flowctl.recipe.load.parse import parse
+from flowctl.recipe.syntax.kinds import Anything
 
 PINNED = parse("""
 network: shop

@@ -2,7 +2,7 @@
 
 import pytest
 
-from flowctl.recipe.draft_edits import offered
+from flowctl.recipe.editing.draft_edits import offered
 
 PRICE = '''
 raise SystemExit("reading the functions must not run this module")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from flowctl.recipe.functions import SyntaxProblem, classes, functions, has_class
+from flowctl.recipe.syntax.functions import SyntaxProblem, classes, functions, has_class
 
 CODE = '''
 import json

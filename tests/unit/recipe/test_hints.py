@@ -6,11 +6,11 @@ import re
 
 import pytest
 
-from flowctl.model.flow import SocketSpec
-from flowctl.recipe import hints
-from flowctl.recipe.hints import meaning_of
-from flowctl.recipe.schema import PROCESSOR, RECIPE, SOCKET
-from flowctl.recipe.struct_keys import keys
+from flowctl.model.networks.flow import SocketSpec
+from flowctl.recipe.syntax import hints
+from flowctl.recipe.syntax.hints import meaning_of
+from flowctl.recipe.syntax.schema import PROCESSOR, RECIPE, SOCKET
+from flowctl.recipe.syntax.struct_keys import keys
 
 KEYS: dict[str, set[str]] = {}
 for title, name, _ in hints._keys(RECIPE, ""):

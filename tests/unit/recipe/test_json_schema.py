@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from flowctl.recipe.json_schema import Contract, Violation, schema_problem
+from flowctl.recipe.syntax.json_schema import Contract, Violation, schema_problem
 from tests.servers.ports import free_port
 
 ROW = {

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from flowctl.recipe.dump import dump
-from flowctl.recipe.kept_comments import with_comments
-from flowctl.recipe.parse import parse
-from flowctl.recipe.validate import validate
+from flowctl.recipe.load.dump import dump
+from flowctl.recipe.load.kept_comments import with_comments
+from flowctl.recipe.load.parse import parse
+from flowctl.recipe.load.validate import validate
 
 RECIPE = """\
 # Sells tea — and cups.

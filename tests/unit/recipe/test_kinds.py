@@ -2,8 +2,17 @@
 
 from __future__ import annotations
 
-from flowctl.recipe import scalars
-from flowctl.recipe.kinds import Anything, Forms, Key, ListOf, MapOf, Record, Variants, describe
+from flowctl.recipe.syntax import scalars
+from flowctl.recipe.syntax.kinds import (
+    Anything,
+    Forms,
+    Key,
+    ListOf,
+    MapOf,
+    Record,
+    Variants,
+    describe,
+)
 
 PAIR = Record(
     "a pair", (Key("left", scalars.BOOLEAN, "One.", True), Key("right", Anything(), "Two."))

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from flowctl.model.flow import NetworkSpec
-from flowctl.recipe.new_names import named, renamed_network
-from flowctl.recipe.parse import parse
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.recipe.load.new_names import named, renamed_network
+from flowctl.recipe.load.parse import parse
 
 FLOW = """\
 network: shop

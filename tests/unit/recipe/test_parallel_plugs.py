@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from flowctl.model.flow import NetworkSpec
-from flowctl.recipe.diff import diff
-from flowctl.recipe.parse import parse
-from flowctl.recipe.renames import renames
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.recipe.changes.diff import diff
+from flowctl.recipe.changes.renames import renames
+from flowctl.recipe.load.parse import parse
 from tests.unit.recipe.test_wiring import complaints, edge, network
 
 

@@ -8,7 +8,7 @@ import pytest
 from msgspec import structs
 
 from flowctl.errors import RecipeError
-from flowctl.model.flow import (
+from flowctl.model.networks.flow import (
     AgentSpec,
     DeploymentSpec,
     Join,
@@ -19,11 +19,11 @@ from flowctl.model.flow import (
     Source,
     SourceKind,
 )
-from flowctl.model.limits import QueueLimits, Rate, RateScope, Retry, Scale
-from flowctl.model.schedule import Schedule
-from flowctl.recipe.diagnostics import Notes
-from flowctl.recipe.document import Listing, MappingNode, Scalar
-from flowctl.recipe.parse import LARGEST, MOST_NODES, compose, parse
+from flowctl.model.networks.limits import QueueLimits, Rate, RateScope, Retry, Scale
+from flowctl.model.networks.schedule import Schedule
+from flowctl.recipe.load.parse import LARGEST, MOST_NODES, compose, parse
+from flowctl.recipe.syntax.diagnostics import Notes
+from flowctl.recipe.syntax.document import Listing, MappingNode, Scalar
 
 SHOP = """
 version: 1

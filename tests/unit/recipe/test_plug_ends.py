@@ -7,14 +7,14 @@ from itertools import product
 import pytest
 from msgspec import structs
 
-from flowctl.model.flow import NetworkSpec, PlugKind, PlugSpec
-from flowctl.recipe.connections import connected, possible_plugs
-from flowctl.recipe.diagnostics import Notes
-from flowctl.recipe.draft import begin, edited, rebased, stepped_back
-from flowctl.recipe.draft_edits import with_processor
-from flowctl.recipe.embedding import expanded
-from flowctl.recipe.parse import parse
-from flowctl.recipe.plug_ends import PlugEnds
+from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec
+from flowctl.recipe.editing.connections import connected, possible_plugs
+from flowctl.recipe.editing.draft import begin, edited, rebased, stepped_back
+from flowctl.recipe.editing.draft_edits import with_processor
+from flowctl.recipe.editing.plug_ends import PlugEnds
+from flowctl.recipe.load.embedding import expanded
+from flowctl.recipe.load.parse import parse
+from flowctl.recipe.syntax.diagnostics import Notes
 
 CODE = "{source: {code: 'def f(n): return n'}, sockets: {%s}}"
 BILLING = parse(f"""\

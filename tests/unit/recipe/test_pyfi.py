@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from flowctl.errors import RecipeError
-from flowctl.model.flow import Join, JoinMode, NetworkSpec, PlugKind, SourceKind
-from flowctl.recipe.parse import parse
+from flowctl.model.networks.flow import Join, JoinMode, NetworkSpec, PlugKind, SourceKind
+from flowctl.recipe.load.parse import parse
 from flowctl.recipe.pyfi.convert import convert
 
 BAKERY = """\

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from flowctl.recipe import scalars
-from flowctl.recipe.diagnostics import Notes
-from flowctl.recipe.kinds import Anything, Forms, Key, Kind, ListOf, MapOf, Record, Variants
-from flowctl.recipe.parse import compose
-from flowctl.recipe.read import read
+from flowctl.recipe.load.parse import compose
+from flowctl.recipe.load.read import read
+from flowctl.recipe.syntax import scalars
+from flowctl.recipe.syntax.diagnostics import Notes
+from flowctl.recipe.syntax.kinds import Anything, Forms, Key, Kind, ListOf, MapOf, Record, Variants
 
 PAIR = Record(
     "a pair", (Key("left", scalars.whole(0), "One.", True), Key("right", scalars.TEXT, "Two."))

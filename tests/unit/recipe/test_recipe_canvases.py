@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 
 from flowctl.errors import RecipeError
-from flowctl.model.canvas import Node
-from flowctl.model.flow import NetworkSpec
-from flowctl.recipe import canvases
-from flowctl.recipe.dump import dump
-from flowctl.recipe.parse import parse
+from flowctl.model.calls.canvas import Node
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.recipe.load import canvases
+from flowctl.recipe.load.dump import dump
+from flowctl.recipe.load.parse import parse
 
 HEAD = """
 version: 1

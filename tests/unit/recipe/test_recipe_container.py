@@ -6,11 +6,11 @@ import pytest
 from msgspec import structs
 
 from flowctl.errors import RecipeError
-from flowctl.model.container import Container, Pull
-from flowctl.model.flow import ProcessorSpec
-from flowctl.recipe.diff import diff
-from flowctl.recipe.dump import dump
-from flowctl.recipe.parse import parse
+from flowctl.model.networks.container import Container, Pull
+from flowctl.model.networks.flow import ProcessorSpec
+from flowctl.recipe.changes.diff import diff
+from flowctl.recipe.load.dump import dump
+from flowctl.recipe.load.parse import parse
 
 TEXT = """\
 version: 1

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from flowctl.errors import RecipeError
-from flowctl.model.flow import PlugKind
-from flowctl.recipe.dump import dump
-from flowctl.recipe.kept_comments import with_comments
-from flowctl.recipe.parse import parse
+from flowctl.model.networks.flow import PlugKind
+from flowctl.recipe.load.dump import dump
+from flowctl.recipe.load.kept_comments import with_comments
+from flowctl.recipe.load.parse import parse
 
 RECIPE = """\
 version: 1

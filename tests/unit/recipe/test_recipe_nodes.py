@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 
 from flowctl.errors import RecipeError
-from flowctl.model.flow import PlugKind
-from flowctl.model.nodes import InlineKind, ProcessorType
-from flowctl.recipe.dump import dump
-from flowctl.recipe.parse import parse
+from flowctl.model.networks.flow import PlugKind
+from flowctl.model.networks.nodes import InlineKind, ProcessorType
+from flowctl.recipe.load.dump import dump
+from flowctl.recipe.load.parse import parse
 
 CODE = "ROWS = [1]\ndef f(x): return x\ndef g(x): return x\n"
 

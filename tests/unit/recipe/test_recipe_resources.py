@@ -7,13 +7,13 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from flowctl.cli.options import with_given
+from flowctl.cli.frame.options import with_given
 from flowctl.errors import InvalidInput, RecipeError
-from flowctl.model.flow import ProcessorSpec
-from flowctl.model.reservations import Reservation
-from flowctl.recipe.diff import diff
-from flowctl.recipe.dump import dump
-from flowctl.recipe.parse import parse
+from flowctl.model.networks.flow import ProcessorSpec
+from flowctl.model.networks.reservations import Reservation
+from flowctl.recipe.changes.diff import diff
+from flowctl.recipe.load.dump import dump
+from flowctl.recipe.load.parse import parse
 from tests.fleets import SOURCE
 
 GIB = 2**30

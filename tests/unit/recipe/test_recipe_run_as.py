@@ -6,9 +6,9 @@ import pytest
 from msgspec import structs
 
 from flowctl.errors import RecipeError
-from flowctl.recipe.diff import diff
-from flowctl.recipe.dump import dump
-from flowctl.recipe.parse import parse
+from flowctl.recipe.changes.diff import diff
+from flowctl.recipe.load.dump import dump
+from flowctl.recipe.load.parse import parse
 
 TEXT = """
 version: 1

@@ -5,14 +5,14 @@ from __future__ import annotations
 import pytest
 
 from flowctl import decoding
-from flowctl.cli.explain import find
+from flowctl.cli.commands.explain import find
 from flowctl.errors import RecipeError
-from flowctl.model.flow import ProcessorSpec
-from flowctl.model.secret import SecretReference
-from flowctl.recipe.diff import diff
-from flowctl.recipe.dump import document, dump
-from flowctl.recipe.parse import parse
-from flowctl.recipe.schema import describe
+from flowctl.model.networks.flow import ProcessorSpec
+from flowctl.model.networks.secret import SecretReference
+from flowctl.recipe.changes.diff import diff
+from flowctl.recipe.load.dump import document, dump
+from flowctl.recipe.load.parse import parse
+from flowctl.recipe.syntax.schema import describe
 
 RECIPE = """version: 1
 network: shop

@@ -2,10 +2,10 @@
 
 import pytest
 
-from flowctl.model.flow import NetworkSpec, PlugSpec
-from flowctl.recipe.diff import diff
-from flowctl.recipe.parse import parse
-from flowctl.recipe.renames import renames
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec
+from flowctl.recipe.changes.diff import diff
+from flowctl.recipe.changes.renames import renames
+from flowctl.recipe.load.parse import parse
 
 FLOW = """\
 version: 1

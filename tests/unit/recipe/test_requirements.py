@@ -7,7 +7,7 @@ import json
 import pytest
 
 from flowctl.errors import RecipeError
-from flowctl.recipe.parse import parse
+from flowctl.recipe.load.parse import parse
 
 CODE = {"code": "x = 1"}
 GIT = {"git": "file:///srv/shop", "module": "m"}

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from flowctl.model.journal import DesiredState
-from flowctl.recipe import diff as module
-from flowctl.recipe.diff import diff, differences, revert
+from flowctl.model.cluster.journal import DesiredState
+from flowctl.recipe.changes import diff as module
+from flowctl.recipe.changes.diff import diff, differences, revert
 from tests.stores import processor, shop
 
 

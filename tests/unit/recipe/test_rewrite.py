@@ -9,10 +9,17 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from flowctl.model.flow import NetworkSpec, PlugSpec, ProcessorSpec, SocketSpec, Source, SourceKind
-from flowctl.recipe.new_names import renamed_network
-from flowctl.recipe.parse import parse
-from flowctl.recipe.rewrite import rewritten
+from flowctl.model.networks.flow import (
+    NetworkSpec,
+    PlugSpec,
+    ProcessorSpec,
+    SocketSpec,
+    Source,
+    SourceKind,
+)
+from flowctl.recipe.editing.rewrite import rewritten
+from flowctl.recipe.load.new_names import renamed_network
+from flowctl.recipe.load.parse import parse
 
 RECIPE = """\
 # The shop. Owner: ana

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from flowctl.model.flow import NetworkSpec, PlugKind, PlugSpec
-from flowctl.recipe.parse import parse
-from flowctl.recipe.rewrite import rewritten
+from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec
+from flowctl.recipe.editing.rewrite import rewritten
+from flowctl.recipe.load.parse import parse
 
 RECIPE = """\
 network: shop

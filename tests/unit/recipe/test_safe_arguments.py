@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from flowctl.recipe.safe_arguments import (
+from flowctl.recipe.syntax.safe_arguments import (
     git_ref_problem,
     git_url_problem,
     inner_path_problem,

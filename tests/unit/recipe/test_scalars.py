@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from flowctl.recipe import scalars
-from flowctl.recipe.document import Position, Scalar, resolve
-from flowctl.recipe.kinds import Plain
+from flowctl.recipe.syntax import scalars
+from flowctl.recipe.syntax.document import Position, Scalar, resolve
+from flowctl.recipe.syntax.kinds import Plain
 
 
 def read(word: Plain, text: str) -> object:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from flowctl.model.cron import NICKNAMES
-from flowctl.model.schedule import Schedule
-from flowctl.recipe.diagnostics import Notes
-from flowctl.recipe.schedules import check_schedule, cron_problem
+from flowctl.model.networks.cron import NICKNAMES
+from flowctl.model.networks.schedule import Schedule
+from flowctl.recipe.load.schedules import check_schedule, cron_problem
+from flowctl.recipe.syntax.diagnostics import Notes
 
 
 @pytest.mark.parametrize(

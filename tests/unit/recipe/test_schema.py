@@ -7,7 +7,7 @@ import json
 import jsonschema_rs
 import pytest
 
-from flowctl.recipe.schema import describe
+from flowctl.recipe.syntax.schema import describe
 
 GOOD = {
     "version": 1,

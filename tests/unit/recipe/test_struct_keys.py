@@ -9,13 +9,13 @@ import pytest
 from msgspec import Struct
 
 from flowctl.model.declarations import RecipeKey
-from flowctl.model.limits import Rate, Retry
-from flowctl.recipe.diagnostics import Notes
-from flowctl.recipe.document import Node
-from flowctl.recipe.kinds import Record, describe
-from flowctl.recipe.parse import compose
-from flowctl.recipe.read import read
-from flowctl.recipe.struct_keys import construct, keys, written
+from flowctl.model.networks.limits import Rate, Retry
+from flowctl.recipe.load.parse import compose
+from flowctl.recipe.load.read import read
+from flowctl.recipe.syntax.diagnostics import Notes
+from flowctl.recipe.syntax.document import Node
+from flowctl.recipe.syntax.kinds import Record, describe
+from flowctl.recipe.syntax.struct_keys import construct, keys, written
 
 
 class Colour(StrEnum):

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from flowctl.errors import RecipeError
-from flowctl.model.flow import Source, SourceKind
-from flowctl.recipe.parse import parse
-from flowctl.recipe.tasks import module_files, text_of
+from flowctl.model.networks.flow import Source, SourceKind
+from flowctl.recipe.load.parse import parse
+from flowctl.recipe.load.tasks import module_files, text_of
 
 TWO = (
     "network: n\nprocessors:\n  a:\n    source: {SOURCE}\n    sockets: {x: TASK, z: save}\n"

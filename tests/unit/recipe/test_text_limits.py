@@ -7,7 +7,7 @@ from functools import partial
 import pytest
 
 from flowctl.errors import RecipeError
-from flowctl.recipe.parse import parse
+from flowctl.recipe.load.parse import parse
 from flowctl.recipe.pyfi.convert import convert
 
 LONG = "x" * 100_000

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from flowctl.recipe.units import (
+from flowctl.recipe.syntax.units import (
     duration_text,
     number_text,
     parse_duration,

@@ -9,11 +9,11 @@ import pytest
 from msgspec import structs
 
 from flowctl.errors import Problem, RecipeError
-from flowctl.model.flow import NetworkSpec, PlugKind, PlugSpec, SocketSpec
-from flowctl.recipe import validate_edit as edits
-from flowctl.recipe.new_names import renamed_network
-from flowctl.recipe.parse import parse
-from flowctl.recipe.validate import validate
+from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec, SocketSpec
+from flowctl.recipe.load import validate_edit as edits
+from flowctl.recipe.load.new_names import renamed_network
+from flowctl.recipe.load.parse import parse
+from flowctl.recipe.load.validate import validate
 
 ROOT = Path(__file__).parents[3]
 FILES = sorted((ROOT / "recipes").rglob("*.yaml"))

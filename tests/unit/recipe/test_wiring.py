@@ -2,10 +2,17 @@
 
 from __future__ import annotations
 
-from flowctl.model.flow import NetworkSpec, PlugSpec, ProcessorSpec, SocketSpec, Source, SourceKind
-from flowctl.recipe.check import check
-from flowctl.recipe.diagnostics import Notes
-from flowctl.recipe.wiring import cycles
+from flowctl.model.networks.flow import (
+    NetworkSpec,
+    PlugSpec,
+    ProcessorSpec,
+    SocketSpec,
+    Source,
+    SourceKind,
+)
+from flowctl.recipe.load.check import check
+from flowctl.recipe.load.wiring import cycles
+from flowctl.recipe.syntax.diagnostics import Notes
 
 
 def network(*plugs: PlugSpec, names: str = "abcd", sockets: str = "x") -> NetworkSpec:

@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.model.fleet import Agent, Resources
-from flowctl.model.flow import NetworkSpec, ProcessorSpec, SocketSpec
-from flowctl.model.reports import AgentBeat
+from flowctl.config.settings import load
+from flowctl.model.cluster.fleet import Agent, Resources
+from flowctl.model.cluster.reports import AgentBeat
+from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SocketSpec
 from flowctl.model.states import AgentStatus
-from flowctl.recipe.diff import diff
+from flowctl.recipe.changes.diff import diff
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
 from tests.fleets import SOURCE
 from tests.stores import migrate
 

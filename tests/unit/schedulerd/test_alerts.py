@@ -6,14 +6,16 @@ from datetime import timedelta
 import pytest
 
 from flowctl.errors import Conflict
-from flowctl.model.flow import SocketSpec
-from flowctl.model.schedule import Catchup, Schedule
+from flowctl.model.networks.flow import SocketSpec
+from flowctl.model.networks.schedule import Catchup, Schedule
 from flowctl.model.states import AgentStatus
-from flowctl.services import alerts, calls, events, sockets
+from flowctl.services.calls import calls
 from flowctl.services.control import Control
-from schedulerd.alerts import AlertMonitor, seconds_overdue
-from schedulerd.event_adaptors import Adaptors
+from flowctl.services.monitoring import alerts, events
+from flowctl.services.networks import sockets
 from schedulerd.flow_cache import FlowCache
+from schedulerd.monitoring.alerts import AlertMonitor, seconds_overdue
+from schedulerd.monitoring.event_adaptors import Adaptors
 from schedulerd.snapshot import SnapshotReader
 
 

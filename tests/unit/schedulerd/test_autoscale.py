@@ -1,12 +1,12 @@
 import pytest
 
 from flowctl.broker.base import QueueSpec
+from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId, RunId
-from flowctl.model.limits import Rate, Scale
-from flowctl.model.messages import Message, Outgoing
-from flowctl.model.nodes import ProcessorType
+from flowctl.model.networks.limits import Rate, Scale
+from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.states import Desired
-from schedulerd.autoscale import Autoscaler
+from schedulerd.fleet.autoscale import Autoscaler
 from schedulerd.flow_cache import FlowCache
 
 QUEUE = "shop.parse.rows"

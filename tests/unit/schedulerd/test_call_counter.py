@@ -10,16 +10,16 @@ from typing import Any
 import pytest
 
 from flowctl.errors import Conflict
-from flowctl.model.call_events import Attempt, Mark
-from flowctl.model.call_totals import totals_of
-from flowctl.model.calls import Event
+from flowctl.model.calls.call_events import Attempt, Mark
+from flowctl.model.calls.call_totals import totals_of
+from flowctl.model.calls.calls import Event
 from flowctl.model.states import CallStatus
-from flowctl.services import metrics
 from flowctl.services.control import Control
-from flowctl.state.events import Events
-from schedulerd import call_counter
-from schedulerd.call_counter import CallCounter
-from schedulerd.rates import EVERY
+from flowctl.services.monitoring import metrics
+from flowctl.state.records.events import Events
+from schedulerd.monitoring import call_counter
+from schedulerd.monitoring.call_counter import CallCounter
+from schedulerd.monitoring.rates import EVERY
 from tests.stores import call, finished
 
 PLACE = ("shop", "parse")

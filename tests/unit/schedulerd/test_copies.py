@@ -6,12 +6,12 @@ import pytest
 from msgspec import structs
 
 from flowctl.errors import StateDenied, StateUnavailable
-from flowctl.model.flow import NetworkSpec, ProcessorSpec
+from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.model.states import Desired
-from flowctl.recipe.nodes import no_source
+from flowctl.recipe.load.nodes import no_source
 from flowctl.services.control import Control
-from flowctl.state import embedded_networks
-from schedulerd.copies import CopyUpdater
+from flowctl.state.networks import embedded_networks
+from schedulerd.fleet.copies import CopyUpdater
 from tests.stores import apply, processor, shop
 
 BILLING = NetworkSpec(name="billing", processors=(processor("till", "charge"),))

@@ -3,11 +3,11 @@ from datetime import timedelta
 import pytest
 
 from flowctl.errors import BrokerUnavailable, Conflict
-from flowctl.model.flow import SocketSpec
-from flowctl.model.schedule import Catchup, Schedule
+from flowctl.model.networks.flow import SocketSpec
+from flowctl.model.networks.schedule import Catchup, Schedule
 from flowctl.model.states import Desired
-from schedulerd.cron import LONGEST, SHORTEST, Cron
 from schedulerd.flow_cache import FlowCache
+from schedulerd.schedules.cron import LONGEST, SHORTEST, Cron
 
 QUEUE = "shop.parse.tick"
 

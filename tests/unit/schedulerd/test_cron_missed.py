@@ -4,11 +4,11 @@ from datetime import timedelta
 
 import pytest
 
-from flowctl.model.flow import SocketSpec
-from flowctl.model.schedule import Catchup, Schedule
-from flowctl.services import schedules
-from schedulerd.cron import Cron
+from flowctl.model.networks.flow import SocketSpec
+from flowctl.model.networks.schedule import Catchup, Schedule
+from flowctl.services.calls import schedules
 from schedulerd.flow_cache import FlowCache
+from schedulerd.schedules.cron import Cron
 
 QUEUE = "shop.parse.tick"
 MONTH = 30 * 86400

@@ -7,16 +7,17 @@ from msgspec.structs import replace
 
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import Denied, InvalidInput, Refused
-from flowctl.model.access import Role, Token
-from flowctl.model.flow import SocketSpec
-from flowctl.model.locks import Lock
-from flowctl.model.schedule import Catchup, Overlap, Schedule
+from flowctl.model.cluster.access import Role, Token
+from flowctl.model.networks.flow import SocketSpec
+from flowctl.model.networks.locks import Lock
+from flowctl.model.networks.schedule import Catchup, Overlap, Schedule
 from flowctl.model.states import CallStatus
 from flowctl.planning.placement import plan
-from flowctl.services import backfills, change_log, schedules
-from schedulerd.cron import LONGEST, Cron
-from schedulerd.fleet_health import write_health
+from flowctl.services import change_log
+from flowctl.services.calls import backfills, schedules
+from schedulerd.fleet.fleet_health import write_health
 from schedulerd.flow_cache import FlowCache
+from schedulerd.schedules.cron import LONGEST, Cron
 from tests import stores
 
 QUEUE, SOCKET = "shop.parse.tick", "shop/parse.tick"

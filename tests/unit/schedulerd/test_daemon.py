@@ -3,10 +3,10 @@ import threading
 
 import pytest
 
+from flowctl.config.settings import load
 from flowctl.errors import BrokerUnavailable, Conflict, SchemaMismatch, StateUnavailable
+from flowctl.process.systemd import READY, WATCHDOG
 from flowctl.services.control import open_control
-from flowctl.settings import load
-from flowctl.systemd import READY, WATCHDOG
 from schedulerd.daemon import Daemon
 from schedulerd.policy import Policy
 from tests.cluster import PATIENCE, until

@@ -15,14 +15,14 @@ from typing import Any
 import pytest
 
 from flowctl.errors import Conflict, Misconfigured
-from flowctl.model.call_events import Mark
-from flowctl.model.calls import Event
-from flowctl.services import overview
+from flowctl.model.calls.call_events import Mark
+from flowctl.model.calls.calls import Event
 from flowctl.services.control import Control
-from schedulerd import event_adaptors
-from schedulerd.alerts import AlertMonitor
-from schedulerd.event_adaptors import Adaptor, Adaptors, adaptor_for
+from flowctl.services.monitoring import overview
 from schedulerd.flow_cache import FlowCache
+from schedulerd.monitoring import event_adaptors
+from schedulerd.monitoring.alerts import AlertMonitor
+from schedulerd.monitoring.event_adaptors import Adaptor, Adaptors, adaptor_for
 from schedulerd.snapshot import SnapshotReader
 from tests.servers.ports import free_port
 from tests.stores import NOON, finished

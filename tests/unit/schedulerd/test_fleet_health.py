@@ -7,8 +7,8 @@ from flowctl.broker.connect import open_broker
 from flowctl.model.states import AgentStatus, DeploymentStatus, ProcessorStatus, WorkerStatus
 from flowctl.planning.placement import plan
 from flowctl.services.control import LazyBroker
-from schedulerd import fleet_health
-from schedulerd.planner import Planner
+from schedulerd.fleet import fleet_health
+from schedulerd.fleet.planner import Planner
 from schedulerd.policy import Policy
 from tests import fleets
 from tests.servers.ports import free_port

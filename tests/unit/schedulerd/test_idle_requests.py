@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from flowctl.config.settings import Settings
 from flowctl.errors import StateUnavailable
 from flowctl.services.control import Control
-from flowctl.settings import Settings
 from schedulerd.daemon import REQUESTS_INTERVAL, Daemon
 from schedulerd.policy import Policy
 from schedulerd.timer import RETRY_DELAY

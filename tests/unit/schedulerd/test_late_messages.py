@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId, RunId
-from flowctl.model.messages import Message, Outgoing
 from flowctl.services.control import Control
 from schedulerd.flow_cache import FlowCache
-from schedulerd.queues import LONGEST, SOON, QueueSync
+from schedulerd.queues.queues import LONGEST, SOON, QueueSync
 from tests.unit.schedulerd.conftest import HandClock
 
 

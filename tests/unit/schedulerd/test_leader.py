@@ -4,7 +4,7 @@ import pytest
 
 from flowctl.errors import Conflict, StateUnavailable
 from flowctl.model.states import AgentStatus
-from schedulerd.leader import Leadership
+from schedulerd.election.leader import Leadership
 from schedulerd.policy import Policy
 
 POLICY = Policy(lease_ttl=10, lease_renew=3)

@@ -2,8 +2,15 @@ from datetime import timedelta
 
 import pytest
 
-from flowctl.model.fleet import Lease
-from schedulerd.lease import HeldLease, LeaseStep, ObservedLease, decide, may_be_free, observe
+from flowctl.model.cluster.fleet import Lease
+from schedulerd.election.lease import (
+    HeldLease,
+    LeaseStep,
+    ObservedLease,
+    decide,
+    may_be_free,
+    observe,
+)
 from tests.fleets import START
 
 HELD = HeldLease(term=4, renewed_at=100.0, until=109.0)

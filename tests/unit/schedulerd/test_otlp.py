@@ -15,14 +15,14 @@ from typing import Any
 import pytest
 
 from flowctl.errors import Unavailable
-from flowctl.model.call_events import Mark
-from flowctl.model.commits import Finished
+from flowctl.model.calls.call_events import Mark
+from flowctl.model.calls.commits import Finished
 from flowctl.model.states import CallStatus
-from flowctl.services import stream
 from flowctl.services.control import Control
-from flowctl.services.stream import EventFilter
-from schedulerd import otlp
-from schedulerd.event_adaptors import Adaptors
+from flowctl.services.monitoring import stream
+from flowctl.services.monitoring.stream import EventFilter
+from schedulerd.monitoring import otlp
+from schedulerd.monitoring.event_adaptors import Adaptors
 from tests.stores import NOON, finished
 
 RUN, ROOT, CHILD = "a" * 32, "1" * 32, "2" * 32

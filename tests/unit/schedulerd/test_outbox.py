@@ -4,14 +4,14 @@ import pytest
 
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import PublishFailed
-from flowctl.model.commits import Claim
+from flowctl.model.calls.commits import Claim
+from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.cluster.reports import Fire
 from flowctl.model.ids import CallId, RunId
-from flowctl.model.messages import Message, Outgoing
-from flowctl.model.reports import Fire
-from flowctl.services import queues
-from schedulerd import outbox
+from flowctl.services.queues import queues
 from schedulerd.flow_cache import FlowCache
-from schedulerd.outbox import SETTLE, LeasedCalls, sweep
+from schedulerd.queues import outbox
+from schedulerd.queues.outbox import SETTLE, LeasedCalls, sweep
 
 QUEUE = "shop.parse.rows"
 

@@ -1,7 +1,7 @@
 from flowctl.model.states import AgentStatus, ProcessorStatus
 from flowctl.planning.health import Health
 from flowctl.planning.placement import plan
-from schedulerd.planner import describe
+from schedulerd.fleet.planner import describe
 from tests.fleets import agent, fleet, processor
 
 RUNNING = Health(status=ProcessorStatus.RUNNING, deployed=2, running=2)

@@ -6,9 +6,9 @@ import pytest
 from flowctl.broker.base import Broker, QueueSpec
 from flowctl.broker.connect import open_broker
 from flowctl.errors import QueueMismatch
+from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId, RunId
-from flowctl.model.messages import Message, Outgoing
-from schedulerd.queue_replacement import (
+from schedulerd.queues.queue_replacement import (
     ASIDE,
     replace_queue,
     restore_messages,

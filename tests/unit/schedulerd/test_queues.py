@@ -3,15 +3,15 @@ import dataclasses
 import pytest
 
 from flowctl.errors import QueueMismatch
-from flowctl.model.flow import SocketSpec
+from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.ids import CallId, RunId
-from flowctl.model.limits import QueueLimits
-from flowctl.model.messages import Message, Outgoing
-from flowctl.model.reports import WorkerBeat
+from flowctl.model.networks.flow import SocketSpec
+from flowctl.model.networks.limits import QueueLimits
 from flowctl.model.states import WorkerStatus
 from flowctl.planning.placement import plan
 from schedulerd.flow_cache import FlowCache
-from schedulerd.queues import LONGEST, RETRY_DELAY, SOON, QueueSync
+from schedulerd.queues.queues import LONGEST, RETRY_DELAY, SOON, QueueSync
 from tests.cluster import until
 
 QUEUE = "shop.parse.rows"
@@ -109,10 +109,10 @@ def worker_beat(deployment):
 
 def test_it_looks_again_soon_while_messages_wait_beside_their_queue(declare, sync, monkeypatch):
     declare(parse={})
-    monkeypatch.setattr("schedulerd.queues.unfinished_replacements", lambda *_: {QUEUE})
-    monkeypatch.setattr("schedulerd.queues.restore_messages", lambda *_: False)
+    monkeypatch.setattr("schedulerd.queues.queues.unfinished_replacements", lambda *_: {QUEUE})
+    monkeypatch.setattr("schedulerd.queues.queues.restore_messages", lambda *_: False)
     sync.run()
     assert sync.rest() == SOON
-    monkeypatch.setattr("schedulerd.queues.restore_messages", lambda *_: True)
+    monkeypatch.setattr("schedulerd.queues.queues.restore_messages", lambda *_: True)
     sync.run()
     assert sync.rest() == LONGEST

@@ -10,15 +10,15 @@ from msgspec.structs import replace
 
 from flowctl.broker.base import Depth
 from flowctl.errors import BrokerUnavailable
-from flowctl.model.limits import Scale
+from flowctl.model.networks.limits import Scale
 from flowctl.model.states import AgentStatus
 from flowctl.planning.placement import plan
 from flowctl.services.control import Control
-from schedulerd import quiet_queues
-from schedulerd.autoscale import Autoscaler
+from schedulerd.fleet.autoscale import Autoscaler
 from schedulerd.flow_cache import FlowCache
-from schedulerd.queues import QueueSync
-from schedulerd.quiet_queues import ROUNDS
+from schedulerd.queues import quiet_queues
+from schedulerd.queues.queues import QueueSync
+from schedulerd.queues.quiet_queues import ROUNDS
 from schedulerd.snapshot import SnapshotReader
 from tests.unit.schedulerd.test_queues import worker_beat
 

@@ -6,7 +6,7 @@ import pytest
 
 from flowctl.errors import SchemaMismatch
 from flowctl.services.control import Control
-from schedulerd.queue_requests import QueueRequests
+from schedulerd.queues.queue_requests import QueueRequests
 from tests import stores
 
 

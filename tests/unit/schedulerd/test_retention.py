@@ -1,12 +1,12 @@
 from dataclasses import replace
 from datetime import timedelta
 
+from flowctl.model.cluster.reports import Sample
 from flowctl.model.ids import CallId
-from flowctl.model.reports import Sample
 from flowctl.model.states import CallStatus
-from flowctl.services import retention
+from flowctl.services.records import retention
+from schedulerd.monitoring.retention import CautiousClock, retire
 from schedulerd.policy import Policy
-from schedulerd.retention import CautiousClock, retire
 from tests.stores import finished
 
 

@@ -4,8 +4,8 @@ from collections.abc import Callable
 from typing import Any
 
 from flowctl.errors import BrokerUnavailable
-from flowctl.services import queues
 from flowctl.services.control import Control
+from flowctl.services.queues import queues
 from schedulerd.flow_cache import REVISION_MAX_AGE, FlowCache
 from schedulerd.snapshot import SnapshotReader
 

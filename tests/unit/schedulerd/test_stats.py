@@ -1,12 +1,12 @@
 from datetime import timedelta
 
 from flowctl.broker.base import Depth
-from flowctl.model.fleet import Resources
+from flowctl.model.cluster.fleet import Resources
 from flowctl.model.states import AgentStatus, Desired, ProcessorStatus
 from schedulerd.flow_cache import FlowCache
-from schedulerd.rates import EVERY, Rates
+from schedulerd.monitoring.rates import EVERY, Rates
+from schedulerd.monitoring.stats import STALE, Sampler, fleet_values, queue_values
 from schedulerd.snapshot import SnapshotReader
-from schedulerd.stats import STALE, Sampler, fleet_values, queue_values
 from tests import stores
 from tests.fleets import agent, deployment, fleet, processor, worker
 

@@ -11,15 +11,15 @@ from typing import cast
 import pytest
 
 from flowctl.broker.base import Broker, Depth
-from flowctl.model.commits import Claim
-from flowctl.model.messages import Outgoing
-from flowctl.model.placement import Create
-from flowctl.model.reports import WorkerBeat
+from flowctl.config.settings import load
+from flowctl.model.calls.commits import Claim
+from flowctl.model.calls.messages import Outgoing
+from flowctl.model.cluster.placement import Create
+from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.states import CallStatus, WorkerStatus
-from flowctl.services import backups
 from flowctl.services.control import Control, LazyBroker, open_control
-from flowctl.settings import load
-from flowctl.state.message_spool import MessageSpool
+from flowctl.services.maintenance import backups
+from flowctl.state.requests.message_spool import MessageSpool
 from tests import stores
 
 QUEUE = "shop.parse.line"

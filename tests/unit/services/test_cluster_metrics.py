@@ -17,12 +17,12 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import BrokerUnavailable
-from flowctl.model.access import Role, Token
-from flowctl.model.alerts import Alert
-from flowctl.model.call_events import Mark
-from flowctl.model.flow import Track
-from flowctl.services.cluster_metrics import ClusterMetrics
+from flowctl.model.calls.call_events import Mark
+from flowctl.model.cluster.access import Role, Token
+from flowctl.model.cluster.alerts import Alert
+from flowctl.model.networks.flow import Track
 from flowctl.services.control import Control
+from flowctl.services.monitoring.cluster_metrics import ClusterMetrics
 from tests import stores
 from tests.needs import need
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from flowctl.broker.base import QueueSpec
 from flowctl.services.control import Control
-from flowctl.services.overview import overview
+from flowctl.services.monitoring.overview import overview
 from tests import stores
 
 

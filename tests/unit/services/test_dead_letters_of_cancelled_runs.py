@@ -6,9 +6,10 @@ import pytest
 
 from flowctl.errors import Refused
 from flowctl.model.ids import CallId, RunId
-from flowctl.services import cancellations, queues
-from flowctl.services.cancelled_runs import left_out
+from flowctl.services.calls import cancellations
 from flowctl.services.control import Control
+from flowctl.services.queues import queues
+from flowctl.services.queues.cancelled_runs import left_out
 from tests.stores import apply, finished, outgoing, shop
 
 QUEUE = "shop.store.save"

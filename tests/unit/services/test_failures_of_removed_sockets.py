@@ -5,11 +5,12 @@ from __future__ import annotations
 import pytest
 
 from flowctl.errors import NotFound
+from flowctl.model.calls.messages import Failure
 from flowctl.model.ids import RunId
-from flowctl.model.messages import Failure
 from flowctl.model.states import CallStatus
-from flowctl.services import queues, replays
+from flowctl.services.calls import replays
 from flowctl.services.control import Control
+from flowctl.services.queues import queues
 from tests.stores import apply, finished, ids, outgoing, shop
 
 

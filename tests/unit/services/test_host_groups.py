@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from flowctl.errors import Misconfigured, NotFound
-from flowctl.services import addresses
-from flowctl.services.addresses import Address
 from flowctl.services.control import Control
-from flowctl.services.host_groups import members
+from flowctl.services.hosts import addresses
+from flowctl.services.hosts.addresses import Address
+from flowctl.services.hosts.host_groups import members
 from tests import stores
 from tests.screen import home
 

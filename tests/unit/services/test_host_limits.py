@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.services.host_limits import memory_limit, usable_cpus
+from flowctl.services.hosts.host_limits import memory_limit, usable_cpus
 
 GIB = 2**30
 UNLIMITED = "9223372036854771712"

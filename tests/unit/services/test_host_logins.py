@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from flowctl import passwords
+from flowctl.config import passwords
+from flowctl.config.settings import load
 from flowctl.errors import Misconfigured, Refused, Unavailable
-from flowctl.services import host_logins, host_passwords
-from flowctl.services.host_logins import HostFiles, PasswordRequest, PasswordStep
-from flowctl.settings import load
+from flowctl.services.hosts import host_logins, host_passwords
+from flowctl.services.hosts.host_logins import HostFiles, PasswordRequest, PasswordStep
 from tests.needs import need
 from tests.servers.rabbitmq import PASSWORD
 

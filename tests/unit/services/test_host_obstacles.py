@@ -6,11 +6,13 @@ import shutil
 
 import pytest
 
-from flowctl.model.fleet import Resources
+from flowctl.model.cluster.fleet import Resources
 from flowctl.model.states import AgentStatus, WorkerStatus
-from flowctl.services import doctor, obstacles, pulse
+from flowctl.services.cluster import obstacles
 from flowctl.services.control import Control
-from flowctl.services.overview import overview
+from flowctl.services.maintenance import doctor
+from flowctl.services.monitoring import pulse
+from flowctl.services.monitoring.overview import overview
 from tests import fleets, stores
 
 

@@ -11,12 +11,12 @@ import pytest
 from flowctl.errors import TimedOut, Unavailable
 from flowctl.model.states import DeploymentStatus, Desired
 from flowctl.planning.host_install import HostFacts, InstalledConfig, cluster
-from flowctl.services import earlier_release, host_install, host_upgrade
-from flowctl.services.addresses import Address
 from flowctl.services.control import Control
-from flowctl.services.host_daemons import Resident
-from flowctl.services.host_install import HostOutcome, WheelSet
-from flowctl.services.wheels import Wheel
+from flowctl.services.hosts import earlier_release, host_install, host_upgrade
+from flowctl.services.hosts.addresses import Address
+from flowctl.services.hosts.host_daemons import Resident
+from flowctl.services.hosts.host_install import HostOutcome, WheelSet
+from flowctl.services.hosts.wheels import Wheel
 from tests.fleets import START, agent, deployment
 
 OLD, NEW = "0.1.0-aaaaaaaa-0000", "0.2.0-bbbbbbbb-1111"

@@ -11,15 +11,17 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.contexts import Context
+from flowctl.config.contexts import Context
+from flowctl.config.settings import load
 from flowctl.errors import BrokerUnavailable, Denied, InvalidInput, Refused
-from flowctl.model.inputs import StoredInput
-from flowctl.model.messages import Failure
+from flowctl.model.calls.inputs import StoredInput
+from flowctl.model.calls.messages import Failure
 from flowctl.model.states import CallStatus
-from flowctl.services import contexts, incident_reports, opened_reports, queues, secret_values
+from flowctl.services.access import contexts, secret_values
 from flowctl.services.control import Control, LazyBroker, open_control
-from flowctl.services.incident_reports import ReportRequest
-from flowctl.settings import load
+from flowctl.services.maintenance import incident_reports, opened_reports
+from flowctl.services.maintenance.incident_reports import ReportRequest
+from flowctl.services.queues import queues
 from tests import stores
 from tests.screen import Home, home, shop
 

@@ -10,11 +10,11 @@ import pytest
 
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import BrokerUnavailable, Conflict, Refused, StateUnavailable
-from flowctl.model.naming import TRASH
+from flowctl.model.networks.naming import TRASH
 from flowctl.services import requested_queues
 from flowctl.services.control import Control
 from flowctl.services.requested_queues import RequestedQueues
-from schedulerd.queue_requests import QueueRequests
+from schedulerd.queues.queue_requests import QueueRequests
 from tests import stores
 from tests.cluster import PATIENCE, until
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from flowctl.errors import InvalidInput
-from flowctl.services.calls import json_payload, line_payloads
-from flowctl.services.json_text import normalized
+from flowctl.services.calls.calls import json_payload, line_payloads
+from flowctl.services.calls.json_text import normalized
 
 
 @pytest.mark.parametrize(

@@ -7,8 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.services import library, processors, pulse, recipes
-from flowctl.services.overview import overview
+from flowctl.services.cluster import processors
+from flowctl.services.editing import library
+from flowctl.services.monitoring import pulse
+from flowctl.services.monitoring.overview import overview
+from flowctl.services.networks import recipes
 from tests.screen import Home, Screen, shop
 from tests.screen import home as home_in
 

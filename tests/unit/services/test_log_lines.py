@@ -7,8 +7,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from flowctl.services import log_tail, logs
 from flowctl.services.control import Control
+from flowctl.services.logs import log_tail, logs
 from tests import stores
 
 NOW = datetime(2026, 11, 5, 12, tzinfo=UTC)

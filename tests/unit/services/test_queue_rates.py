@@ -3,10 +3,12 @@
 from datetime import timedelta
 from pathlib import Path
 
-from flowctl.model.reports import Sample
+from flowctl.model.calls.messages import Payload
+from flowctl.model.cluster.reports import Sample
 from flowctl.model.summaries import Trend
-from flowctl.services import calls, queue_rates, sockets
-from flowctl.services.calls import Payload
+from flowctl.services.calls import calls
+from flowctl.services.monitoring import queue_rates
+from flowctl.services.networks import sockets
 from tests import screen
 from tests.stores import NOON
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 from msgspec import structs
 
-from flowctl.model.embedding import EntrySocket
-from flowctl.model.flow import NetworkSpec, PlugSpec, ProcessorSpec
 from flowctl.model.ids import CallId, RunId
-from flowctl.recipe.nodes import no_source
-from flowctl.services import embedded, renaming, sockets, undo
+from flowctl.model.networks.embedding import EntrySocket
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec
+from flowctl.recipe.load.nodes import no_source
 from flowctl.services.control import Control
+from flowctl.services.networks import embedded, renaming, sockets, undo
 from tests.stores import apply, finished, processor
 
 TAX = NetworkSpec(

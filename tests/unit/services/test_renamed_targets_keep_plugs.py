@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from flowctl.recipe.dump import dump
-from flowctl.recipe.parse import parse
-from flowctl.services import renaming, undo
+from flowctl.recipe.load.dump import dump
+from flowctl.recipe.load.parse import parse
 from flowctl.services.control import Control
+from flowctl.services.networks import renaming, undo
 from tests.stores import apply, shop
 
 

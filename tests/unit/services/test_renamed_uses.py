@@ -7,10 +7,13 @@ from dataclasses import replace
 import pytest
 
 from flowctl.errors import Refused
-from flowctl.model.flow import NetworkSpec, PlugSpec
-from flowctl.model.journal import Author
-from flowctl.services import change_log, locks, queues, recipes, renaming, undo, versions
+from flowctl.model.cluster.journal import Author
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec
+from flowctl.services import change_log
+from flowctl.services.cluster import locks
 from flowctl.services.control import Control
+from flowctl.services.networks import recipes, renaming, undo, versions
+from flowctl.services.queues import queues
 from tests.stores import apply, outgoing, processor, shop
 
 LINK = PlugSpec(source="parse.rows", target="billing/price.total")

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from flowctl.model.flow import PlugSpec, SocketSpec
-from flowctl.model.joining import Arrival, Slot
+from flowctl.model.calls.joining import Arrival, Slot
+from flowctl.model.networks.flow import PlugSpec, SocketSpec
 from flowctl.model.states import CallStatus
-from flowctl.recipe.dump import dump
-from flowctl.recipe.parse import parse
-from flowctl.services import copies, processors, recipes, renames, renaming
+from flowctl.recipe.load.dump import dump
+from flowctl.recipe.load.parse import parse
+from flowctl.services.cluster import processors
 from flowctl.services.control import Control
+from flowctl.services.editing import copies
+from flowctl.services.networks import recipes, renames, renaming
 from tests.stores import apply, call, message, processor, shop
 
 CANVAS = """\

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from flowctl.recipe.canvases import called
-from flowctl.services import recipes, renaming
+from flowctl.recipe.load.canvases import called
 from flowctl.services.control import Control
+from flowctl.services.networks import recipes, renaming
 from tests.stores import apply, shop
 
 

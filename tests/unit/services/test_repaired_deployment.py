@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from msgspec import structs
 
-from flowctl.model.placement import Create
-from flowctl.model.reports import WorkerBeat
+from flowctl.model.cluster.placement import Create
+from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.states import DeploymentStatus, WorkerStatus
-from flowctl.services import health
+from flowctl.services.cluster import health
 from flowctl.services.control import Control
 from tests import stores
 from tests.inbox import PATIENCE

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import pytest
 
+from flowctl.model.calls.messages import Failure, Payload
 from flowctl.model.ids import RunId
-from flowctl.model.messages import Failure
 from flowctl.model.states import CallStatus
-from flowctl.services import queues, renaming, replays
-from flowctl.services.calls import Payload
+from flowctl.services.calls import replays
 from flowctl.services.control import Control
+from flowctl.services.networks import renaming
+from flowctl.services.queues import queues
 from tests.stores import apply, finished, outgoing, processor, shop
 
 

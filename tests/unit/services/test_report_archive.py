@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from flowctl.errors import InvalidInput, Refused, TooLarge
-from flowctl.services import report_archive
+from flowctl.services.maintenance import report_archive
 
 
 def packed(file: Path, *names: str, size: int = 10, method: int = zipfile.ZIP_DEFLATED) -> None:

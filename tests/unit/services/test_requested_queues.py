@@ -12,17 +12,17 @@ from typing import cast
 import pytest
 
 from flowctl.broker.base import Broker, QueueSpec
+from flowctl.config.settings import load
 from flowctl.errors import BrokerUnavailable, NotFound
-from flowctl.model import queue_requests as model
-from flowctl.model.log_requests import Ask
-from flowctl.model.messages import Message, Outgoing
-from flowctl.services import queues as queue_services
+from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.cluster import queue_requests as model
+from flowctl.model.cluster.log_requests import Ask
 from flowctl.services import requested_queues
 from flowctl.services.control import Control, LazyBroker, open_control
+from flowctl.services.queues import queues as queue_services
 from flowctl.services.requested_queues import RequestedQueues
-from flowctl.settings import load
-from schedulerd import queue_requests
-from schedulerd.queue_requests import QueueRequests
+from schedulerd.queues import queue_requests
+from schedulerd.queues.queue_requests import QueueRequests
 from tests import stores
 
 QUEUES = ("shop.a.b", "shop.c.d")

@@ -6,8 +6,8 @@ import time
 
 import pytest
 
-from flowctl.model.schedule import Schedule
-from flowctl.services import schedules
+from flowctl.model.networks.schedule import Schedule
+from flowctl.services.calls import schedules
 from flowctl.services.control import Control
 from tests import stores
 

@@ -8,14 +8,16 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from flowctl.model.flow import NetworkSpec
+from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import AffectedWork
-from flowctl.recipe import draft as drafted
-from flowctl.services import drafts, queues, recipes
+from flowctl.recipe.editing import draft as drafted
+from flowctl.render.networks.changes import plan_text
 from flowctl.services.control import Control
-from flowctl.services.network_edits import without_processor
-from flowctl.views.changes import plan_text
+from flowctl.services.editing import drafts
+from flowctl.services.networks import recipes
+from flowctl.services.networks.network_edits import without_processor
+from flowctl.services.queues import queues
 from tests import screen
 from tests.stores import call, outgoing
 

@@ -12,23 +12,16 @@ from msgspec.structs import replace
 
 from flowctl.client import Flow
 from flowctl.errors import Refused
-from flowctl.model.flow import ProcessorSpec
-from flowctl.model.placement import Create
-from flowctl.model.reports import WorkerBeat
+from flowctl.model.cluster.placement import Create
+from flowctl.model.cluster.reports import WorkerBeat
+from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.states import Desired, WorkerStatus
-from flowctl.services import (
-    applying,
-    fleet,
-    network_edits,
-    network_requests,
-    processors,
-    recipes,
-    schedules,
-    versions,
-)
+from flowctl.render.networks.changes import plan_text
+from flowctl.services.calls import schedules
+from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
-from flowctl.services.recipes import Plan
-from flowctl.views.changes import plan_text
+from flowctl.services.networks import applying, network_edits, network_requests, recipes, versions
+from flowctl.services.networks.recipes import Plan
 from tests import stores
 from tests.repositories import Repository
 

@@ -7,18 +7,20 @@ from collections.abc import Callable
 import pytest
 
 from flowctl.broker.base import QueueSpec
-from flowctl.model.flow import NetworkSpec, SocketSpec
-from flowctl.model.limits import QueueLimits, Rate
-from flowctl.model.nodes import ProcessorType
-from flowctl.model.placement import Create
-from flowctl.model.reports import WorkerBeat
+from flowctl.model.cluster.placement import Create
+from flowctl.model.cluster.reports import WorkerBeat
+from flowctl.model.networks.flow import NetworkSpec, SocketSpec
+from flowctl.model.networks.limits import QueueLimits, Rate
+from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.states import DeploymentStatus, Desired, WorkerStatus
 from flowctl.planning.health import Health
 from flowctl.presenters import kinds
 from flowctl.presenters.selection import Selection
-from flowctl.services import blocked_messages, health, pulse, queue_rates, queues
+from flowctl.services.cluster import health
 from flowctl.services.control import Control
-from flowctl.services.overview import overview
+from flowctl.services.monitoring import blocked_messages, pulse, queue_rates
+from flowctl.services.monitoring.overview import overview
+from flowctl.services.queues import queues
 from tests import stores
 
 QUEUE = "shop.p.do"

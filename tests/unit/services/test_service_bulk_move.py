@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 
 from flowctl.broker.base import QueueSpec
-from flowctl.model.messages import Outgoing
-from flowctl.services import bulk_move
+from flowctl.model.calls.messages import Outgoing
 from flowctl.services.control import Control
+from flowctl.services.queues import bulk_move
 from tests.stores import message
 
 

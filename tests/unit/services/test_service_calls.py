@@ -5,9 +5,11 @@ from __future__ import annotations
 import pytest
 
 from flowctl.errors import InvalidInput, PublishFailed
-from flowctl.services import calls, queues, sockets
-from flowctl.services.calls import Payload
+from flowctl.model.calls.messages import Payload
+from flowctl.services.calls import calls
 from flowctl.services.control import Control
+from flowctl.services.networks import sockets
+from flowctl.services.queues import queues
 from tests.stores import apply, shop
 
 

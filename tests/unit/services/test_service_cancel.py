@@ -6,17 +6,17 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.config.settings import load
 from flowctl.errors import Denied, NotFound, Refused
-from flowctl.model.call_queries import CancelledCall, Unconfirmed
+from flowctl.model.calls.call_queries import CancelledCall, Unconfirmed
+from flowctl.model.calls.messages import Failure
+from flowctl.model.cluster.placement import Create
+from flowctl.model.cluster.reports import Confirmation, WorkerBeat
 from flowctl.model.ids import CallId, RunId, new_id
-from flowctl.model.messages import Failure
-from flowctl.model.placement import Create
-from flowctl.model.reports import Confirmation, WorkerBeat
 from flowctl.model.states import CallStatus, WorkerStatus
-from flowctl.services import calls, cancellations, replays
+from flowctl.render.calls.call_tables import cancelled, cancelled_call
+from flowctl.services.calls import calls, cancellations, replays
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
-from flowctl.views.call_tables import cancelled, cancelled_call
 from tests.stores import apply, beat, call, finished, shop
 
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from flowctl.contexts import Context
-from flowctl.services import contexts
-from flowctl.settings import load
+from flowctl.config.contexts import Context
+from flowctl.config.settings import load
+from flowctl.services.access import contexts
 
 
 def test_a_configuration_that_is_a_link_stays_one(tmp_path: Path) -> None:

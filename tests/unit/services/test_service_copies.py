@@ -6,11 +6,15 @@ import pytest
 from msgspec import structs
 
 from flowctl.errors import Conflict, RecipeError
-from flowctl.model.flow import PlugSpec, SocketSpec
-from flowctl.model.schedule import Schedule
-from flowctl.model.secret import SecretReference
-from flowctl.services import change_log, copies, queues, secret_values, undo
+from flowctl.model.networks.flow import PlugSpec, SocketSpec
+from flowctl.model.networks.schedule import Schedule
+from flowctl.model.networks.secret import SecretReference
+from flowctl.services import change_log
+from flowctl.services.access import secret_values
 from flowctl.services.control import Control
+from flowctl.services.editing import copies
+from flowctl.services.networks import undo
+from flowctl.services.queues import queues
 from tests.stores import apply, outgoing, processor, shop
 
 KEY = SecretReference(secret="key")

@@ -7,9 +7,9 @@ from datetime import timedelta
 
 import pytest
 
-from flowctl.services import certificates, doctor
-from flowctl.services.certificates import Certificate
 from flowctl.services.control import Control
+from flowctl.services.maintenance import certificates, doctor
+from flowctl.services.maintenance.certificates import Certificate
 
 
 @pytest.mark.parametrize(

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from flowctl.model.container import Container
-from flowctl.model.fleet import Resources
-from flowctl.services import doctor
+from flowctl.model.cluster.fleet import Resources
+from flowctl.model.networks.container import Container
 from flowctl.services.control import Control
+from flowctl.services.maintenance import doctor
 from tests import stores
 
 

@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from flowctl.model.flow import NetworkSpec
-from flowctl.recipe import draft as drafted
-from flowctl.recipe import functions
-from flowctl.recipe.arguments import unfed
-from flowctl.recipe.parse import parse
-from flowctl.services import drafts
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.recipe.editing import draft as drafted
+from flowctl.recipe.load.arguments import unfed
+from flowctl.recipe.load.parse import parse
+from flowctl.recipe.syntax import functions
+from flowctl.services.editing import drafts
 
 SIZE = 20
 

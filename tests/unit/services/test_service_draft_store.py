@@ -8,9 +8,9 @@ import pytest
 from msgspec.structs import replace
 
 from flowctl.errors import Conflict
-from flowctl.recipe import draft as drafted
-from flowctl.recipe.draft import Draft
-from flowctl.services.draft_store import DraftStore
+from flowctl.recipe.editing import draft as drafted
+from flowctl.recipe.editing.draft import Draft
+from flowctl.services.editing.draft_store import DraftStore
 from tests.stores import shop
 
 

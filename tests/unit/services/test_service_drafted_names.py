@@ -8,14 +8,17 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from flowctl.model.flow import NetworkSpec, PlugSpec
-from flowctl.model.naming import plug_name
-from flowctl.recipe import draft as drafted
-from flowctl.recipe.draft import Draft
-from flowctl.services import drafts, processors, queues, recipes, renaming, undo
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec
+from flowctl.model.networks.naming import plug_name
+from flowctl.recipe.editing import draft as drafted
+from flowctl.recipe.editing.draft import Draft
+from flowctl.services.cluster import processors
 from flowctl.services.control import Control
-from flowctl.services.draft_store import DraftStore
-from flowctl.services.network_edits import without_plug
+from flowctl.services.editing import drafts
+from flowctl.services.editing.draft_store import DraftStore
+from flowctl.services.networks import recipes, renaming, undo
+from flowctl.services.networks.network_edits import without_plug
+from flowctl.services.queues import queues
 from tests import screen
 from tests.stores import outgoing
 

@@ -8,16 +8,18 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from flowctl.config.settings import load
 from flowctl.errors import Conflict, InvalidInput, Misconfigured, NotFound
-from flowctl.model.flow import NetworkSpec, ProcessorSpec, SourceKind
-from flowctl.recipe import draft as drafted
-from flowctl.recipe.draft import Draft
-from flowctl.recipe.draft_edits import with_functions, with_processor
-from flowctl.services import drafts, networks, processors, recipes, undo
+from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SourceKind
+from flowctl.recipe.editing import draft as drafted
+from flowctl.recipe.editing.draft import Draft
+from flowctl.recipe.editing.draft_edits import with_functions, with_processor
+from flowctl.services.cluster import processors
 from flowctl.services.control import Control
-from flowctl.services.draft_store import DraftStore, folder_of
-from flowctl.services.network_edits import without_processor
-from flowctl.settings import load
+from flowctl.services.editing import drafts
+from flowctl.services.editing.draft_store import DraftStore, folder_of
+from flowctl.services.networks import networks, recipes, undo
+from flowctl.services.networks.network_edits import without_processor
 from tests import screen
 
 

@@ -10,21 +10,15 @@ import pytest
 from msgspec.structs import replace
 
 from flowctl.errors import Conflict, Refused
-from flowctl.model.flow import NetworkSpec
-from flowctl.model.journal import Author
-from flowctl.recipe import draft as drafted
-from flowctl.recipe.draft import Draft
-from flowctl.services import (
-    change_log,
-    drafts,
-    locks,
-    processors,
-    recipes,
-    renaming,
-    undo,
-    versions,
-)
+from flowctl.model.cluster.journal import Author
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.recipe.editing import draft as drafted
+from flowctl.recipe.editing.draft import Draft
+from flowctl.services import change_log
+from flowctl.services.cluster import locks, processors
 from flowctl.services.control import Control
+from flowctl.services.editing import drafts
+from flowctl.services.networks import recipes, renaming, undo, versions
 from tests import screen
 
 

@@ -11,17 +11,18 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from agentd.codefiles import LoadedRecord, read
 from agentd.log_server import LogServer
+from agentd.provisioning.codefiles import LoadedRecord, read
 from flowctl import decoding
-from flowctl.model.flow import NetworkSpec, Source, SourceKind
-from flowctl.model.log_requests import Ask
-from flowctl.model.placement import Create
-from flowctl.model.reports import WorkerBeat
+from flowctl.model.cluster.log_requests import Ask
+from flowctl.model.cluster.placement import Create
+from flowctl.model.cluster.reports import WorkerBeat
+from flowctl.model.networks.flow import NetworkSpec, Source, SourceKind
 from flowctl.model.states import DeploymentStatus, WorkerStatus
-from flowctl.services import applying, edited_files, recipes, remote_logs
 from flowctl.services.control import Control, open_control
-from flowctl.services.logs import Filter
+from flowctl.services.logs import remote_logs
+from flowctl.services.logs.logs import Filter
+from flowctl.services.networks import applying, edited_files, recipes
 from tests import stores
 from tests.cluster import until
 

@@ -9,10 +9,13 @@ import pytest
 from msgspec import structs
 
 from flowctl.errors import Conflict, InvalidInput, RecipeError, Refused
-from flowctl.model.flow import NetworkSpec
-from flowctl.model.schedule import Schedule
-from flowctl.services import editing, network_edits, processors, queues, undo
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.model.networks.schedule import Schedule
+from flowctl.services.cluster import processors
 from flowctl.services.control import Control
+from flowctl.services.editing import editing
+from flowctl.services.networks import network_edits, undo
+from flowctl.services.queues import queues
 from tests import screen, stores
 
 

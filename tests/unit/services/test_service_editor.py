@@ -3,7 +3,7 @@
 import pytest
 
 from flowctl.errors import InvalidInput, Refused
-from flowctl.services.editor import edited
+from flowctl.services.editing.editor import edited
 
 
 def test_what_was_saved_comes_back() -> None:

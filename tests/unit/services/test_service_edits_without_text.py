@@ -7,8 +7,9 @@ import yaml
 from msgspec import structs
 
 from flowctl.errors import RecipeError
-from flowctl.services import editing, network_edits, recipes, undo
 from flowctl.services.control import Control
+from flowctl.services.editing import editing
+from flowctl.services.networks import network_edits, recipes, undo
 from tests import stores
 
 

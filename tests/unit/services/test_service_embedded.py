@@ -9,31 +9,29 @@ import pytest
 from msgspec import structs
 
 from flowctl.errors import NotFound, RecipeError, Refused
-from flowctl.model.calls import Answer
-from flowctl.model.embedding import EntrySocket, with_totals
+from flowctl.model.calls.calls import Answer
+from flowctl.model.calls.messages import Payload
 from flowctl.model.ids import CallId, RunId
+from flowctl.model.local_run import SocketInputs
+from flowctl.model.networks.embedding import EntrySocket, with_totals
 from flowctl.model.states import CallStatus, Desired
-from flowctl.services import (
+from flowctl.services import change_log
+from flowctl.services.calls import calls
+from flowctl.services.cluster import health, processors
+from flowctl.services.control import Control
+from flowctl.services.monitoring import flow_graphs, why
+from flowctl.services.monitoring.flow_graphs import GraphSelection
+from flowctl.services.networks import (
     applying,
-    calls,
-    change_log,
     embedded,
     embedded_recipes,
-    flow_graphs,
-    health,
     network_edits,
     networks,
-    processors,
     recipes,
     sockets,
     undo,
     versions,
-    why,
 )
-from flowctl.services.calls import Payload
-from flowctl.services.control import Control
-from flowctl.services.flow_graphs import GraphSelection
-from flowctl.services.run_recipe import SocketInputs
 from tests.stores import finished
 
 CODE = "{source: {code: 'def f(n): return n'}, sockets: {%s}}"

@@ -8,24 +8,16 @@ import pytest
 from msgspec import structs
 
 from flowctl.errors import InvalidInput, NotFound, Refused
-from flowctl.model.calls import Call
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.messages import Failure, Payload
+from flowctl.model.calls.timing import CallTimes
 from flowctl.model.ids import CallId, RunId
-from flowctl.model.messages import Failure
 from flowctl.model.states import CallStatus
-from flowctl.model.timing import CallTimes
-from flowctl.services import (
-    calls,
-    cancellations,
-    canvases,
-    missing_calls,
-    queued,
-    recipes,
-    sockets,
-)
-from flowctl.services.calls import Payload
+from flowctl.services.calls import calls, cancellations, canvases, missing_calls, queued
+from flowctl.services.calls.replies import PendingCall, Requester
+from flowctl.services.calls.results import RecordedCall, recorded
 from flowctl.services.control import Control
-from flowctl.services.replies import PendingCall, Requester
-from flowctl.services.results import RecordedCall, recorded
+from flowctl.services.networks import recipes, sockets
 from tests.stores import finished
 
 CODE = "source: {code: 'def f(n): return n'}"

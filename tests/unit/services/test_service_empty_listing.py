@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.config.settings import LINE
 from flowctl.errors import NotFound
-from flowctl.model.call_queries import CallFilter
+from flowctl.model.calls.call_queries import CallFilter
 from flowctl.presenters import empty_listing
 from flowctl.presenters.selection import Selection
 from flowctl.services.control import Control
 from flowctl.services.object_names import refuse_unknown
-from flowctl.settings import LINE
 from tests import screen
 
 

@@ -8,15 +8,16 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.config.settings import load
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.graph.build import VertexKind
-from flowctl.model.reports import Sample
+from flowctl.model.cluster.reports import Sample
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import Trend
-from flowctl.services import flow_graphs, queue_rates, queues
 from flowctl.services.control import Control, open_control
-from flowctl.services.flow_graphs import GraphSelection
-from flowctl.settings import load
+from flowctl.services.monitoring import flow_graphs, queue_rates
+from flowctl.services.monitoring.flow_graphs import GraphSelection
+from flowctl.services.queues import queues
 from tests.stores import NOON, apply, finished, migrate, outgoing, shop
 
 PLUG = "parse.rows-store.save"

@@ -7,12 +7,13 @@ from msgspec import structs
 
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import TimedOut
-from flowctl.model.placement import Create
-from flowctl.model.reports import WorkerBeat
+from flowctl.model.cluster.placement import Create
+from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.states import DeploymentStatus, ProcessorStatus, WorkerStatus
 from flowctl.planning.health import Health
-from flowctl.services import health, overview
+from flowctl.services.cluster import health
 from flowctl.services.control import Control
+from flowctl.services.monitoring import overview
 from tests import stores
 from tests.inbox import PATIENCE
 

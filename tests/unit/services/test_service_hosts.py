@@ -12,15 +12,15 @@ import msgspec
 import pytest
 
 from flowctl.clock import SystemClock
+from flowctl.config.settings import Settings, load
 from flowctl.errors import Denied, FlowError, InvalidInput, Refused, TimedOut, Unavailable
-from flowctl.model.fleet import Agent
+from flowctl.model.cluster.fleet import Agent
 from flowctl.model.states import AgentStatus
 from flowctl.planning.host_install import HostFacts
-from flowctl.services import addresses, host_install, ssh, wheels
-from flowctl.services.addresses import Address
-from flowctl.services.host_daemons import Resident
-from flowctl.services.host_install import HostOutcome
-from flowctl.settings import Settings, load
+from flowctl.services.hosts import addresses, host_install, ssh, wheels
+from flowctl.services.hosts.addresses import Address
+from flowctl.services.hosts.host_daemons import Resident
+from flowctl.services.hosts.host_install import HostOutcome
 
 FAR = Address(address="root@h1")
 SERVERS = {"FLOWCTL_STATE": "postgresql://me:secret@db/x", "FLOWCTL_BROKER": "amqp://mq/"}

@@ -8,15 +8,15 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
+from flowctl.config.settings import load
 from flowctl.errors import BrokerUnavailable, NotFound
-from flowctl.model.flow import Argument, Plug, PlugSpec, Socket, Task
-from flowctl.model.joining import Arrival, Slot
-from flowctl.model.messages import Gather
+from flowctl.model.calls.joining import Arrival, Slot
+from flowctl.model.calls.messages import Gather
+from flowctl.model.networks.flow import Argument, Plug, PlugSpec, Socket, Task
 from flowctl.model.states import CallStatus
 from flowctl.presenters import kinds
-from flowctl.services import joins
+from flowctl.services.calls import joins
 from flowctl.services.control import Control, LazyBroker
-from flowctl.settings import load
 from flowctl.state.store import open_store
 from tests.stores import NOON, apply, call, message, migrate, processor, shop
 

@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.config.settings import load
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.ids import RunId
 from flowctl.presenters import kinds, records
+from flowctl.render.basics.kinds import KINDS
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
-from flowctl.views.kinds import KINDS
 from tests.stores import NOON, apply, finished, shop
 
 

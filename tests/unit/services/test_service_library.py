@@ -6,11 +6,13 @@ import pytest
 from msgspec.structs import replace
 
 from flowctl.errors import Conflict, NotFound, RecipeError, Refused
-from flowctl.model.flow import NetworkSpec, PlugSpec, SocketSpec, Source, SourceKind
-from flowctl.model.limits import Scale
-from flowctl.model.nodes import ProcessorType
-from flowctl.services import library, network_edits, processors, recipes, renaming
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec, SocketSpec, Source, SourceKind
+from flowctl.model.networks.limits import Scale
+from flowctl.model.networks.nodes import ProcessorType
+from flowctl.services.cluster import processors
 from flowctl.services.control import Control
+from flowctl.services.editing import library
+from flowctl.services.networks import network_edits, recipes, renaming
 from tests import stores
 
 

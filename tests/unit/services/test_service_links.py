@@ -9,24 +9,18 @@ from msgspec import structs
 
 from flowctl.cli import app as shell
 from flowctl.errors import Denied, NotFound, Refused
-from flowctl.model.access import Role, Token
-from flowctl.model.flow import NetworkSpec, PlugSpec, SocketSpec
-from flowctl.model.limits import QueueLimits
-from flowctl.services import (
-    calls,
-    change_log,
-    copies,
-    plugs,
-    queue_rates,
-    queues,
-    recipes,
-    renaming,
-    run_recipe,
-    sockets,
-    undo,
-)
-from flowctl.services.calls import Payload
+from flowctl.model.calls.messages import Payload
+from flowctl.model.cluster.access import Role, Token
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec, SocketSpec
+from flowctl.model.networks.limits import QueueLimits
+from flowctl.services import change_log
+from flowctl.services.calls import calls
 from flowctl.services.control import Control
+from flowctl.services.editing import copies
+from flowctl.services.local import run_recipe
+from flowctl.services.monitoring import queue_rates
+from flowctl.services.networks import plugs, recipes, renaming, sockets, undo
+from flowctl.services.queues import queues
 from tests.stores import NOON, apply, processor, shop
 
 TO = PlugSpec(source="parse.rows", target="billing/price.total")

@@ -7,17 +7,19 @@ from datetime import timedelta
 
 import pytest
 
-from flowctl.model.call_queries import CallFilter
-from flowctl.model.calls import Event
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Event
+from flowctl.model.calls.messages import Failure
 from flowctl.model.ids import RunId
-from flowctl.model.messages import Failure
 from flowctl.model.states import CallStatus
 from flowctl.presenters import kinds, records
 from flowctl.presenters.selection import Selection
-from flowctl.services import call_pages, change_log, replays
+from flowctl.render.basics.table import Table
+from flowctl.services import change_log
+from flowctl.services.calls import replays
+from flowctl.services.calls.replays import Choice
 from flowctl.services.control import Control
-from flowctl.services.replays import Choice
-from flowctl.views.table import Table
+from flowctl.services.records import call_pages
 from tests.stores import NOON, finished
 
 COUNT, ROWS = 23, 5

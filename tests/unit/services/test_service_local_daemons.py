@@ -12,10 +12,10 @@ import msgspec
 import pytest
 
 from flowctl.clock import SystemClock
+from flowctl.config.settings import load
 from flowctl.errors import Conflict, TimedOut
-from flowctl.services import local_daemons
 from flowctl.services.control import open_control
-from flowctl.settings import load
+from flowctl.services.hosts import local_daemons
 
 
 @pytest.fixture

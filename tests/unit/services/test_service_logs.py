@@ -3,9 +3,9 @@
 from datetime import UTC, datetime
 from pathlib import Path
 
-from flowctl.services import logs
+from flowctl.config.settings import load
 from flowctl.services.control import Control, open_control
-from flowctl.settings import load
+from flowctl.services.logs import logs
 from tests import stores
 
 NOW = datetime(2026, 11, 5, 12, tzinfo=UTC)

@@ -2,12 +2,13 @@
 
 from datetime import timedelta
 
-from flowctl.model.flow import NetworkSpec, ProcessorSpec
-from flowctl.model.reports import Sample
-from flowctl.recipe.nodes import no_source
-from flowctl.services import metrics, queue_rates, renaming
+from flowctl.model.cluster.reports import Sample
+from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
+from flowctl.recipe.load.nodes import no_source
 from flowctl.services.control import Control
-from flowctl.services.metrics import TimedValue, resampled
+from flowctl.services.monitoring import metrics, queue_rates
+from flowctl.services.monitoring.metrics import TimedValue, resampled
+from flowctl.services.networks import renaming
 from tests import stores
 
 

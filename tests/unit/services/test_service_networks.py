@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from flowctl.broker.base import Broker
+from flowctl.config.settings import load
 from flowctl.errors import BrokerUnavailable
-from flowctl.services import networks
 from flowctl.services.control import LazyBroker, open_control
-from flowctl.settings import load
+from flowctl.services.networks import networks
 from tests.stores import apply, shop
 
 

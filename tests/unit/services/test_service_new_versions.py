@@ -6,10 +6,10 @@ import pytest
 from msgspec import structs
 
 from flowctl.errors import TimedOut
-from flowctl.model.placement import Create
-from flowctl.model.reports import WorkerBeat
+from flowctl.model.cluster.placement import Create
+from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.states import DeploymentStatus, WorkerStatus
-from flowctl.services import health, processors
+from flowctl.services.cluster import health, processors
 from flowctl.services.control import Control
 from tests import stores
 from tests.inbox import PATIENCE

@@ -7,19 +7,12 @@ from pathlib import Path
 import pytest
 
 from flowctl.errors import RecipeError, Refused
-from flowctl.model.flow import NetworkSpec
-from flowctl.recipe import form
-from flowctl.services import (
-    change_log,
-    copies,
-    editing,
-    library,
-    recipes,
-    renaming,
-    undo,
-    versions,
-)
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.recipe.editing import form
+from flowctl.services import change_log
 from flowctl.services.control import Control
+from flowctl.services.editing import copies, editing, library
+from flowctl.services.networks import recipes, renaming, undo, versions
 
 RECIPE = """\
 # Sells tea.

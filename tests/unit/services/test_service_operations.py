@@ -9,12 +9,15 @@ from typing import Any
 import pytest
 
 from flowctl.errors import InvalidInput
-from flowctl.model.flow import DeploymentSpec
+from flowctl.model.networks.flow import DeploymentSpec
 from flowctl.model.states import AgentStatus, CallStatus
-from flowctl.services import change_log, network_edits, operations, processors, queues, undo
+from flowctl.render.basics.table import builtin
+from flowctl.services import change_log, operations
+from flowctl.services.cluster import processors
 from flowctl.services.control import Control
+from flowctl.services.networks import network_edits, undo
 from flowctl.services.operations import OPERATIONS, Operation
-from flowctl.views.table import builtin
+from flowctl.services.queues import queues
 from tests import screen, shopfloor, stores
 
 RUNNING, ENDED = "a" * 32, "b" * 32

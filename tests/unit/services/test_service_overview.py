@@ -5,11 +5,11 @@ from __future__ import annotations
 import sqlite3
 
 from flowctl.broker.connect import embedded_path, open_broker
-from flowctl.model.nodes import ProcessorType
+from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.states import AgentStatus, Desired
-from flowctl.services import fleet, obstacles
+from flowctl.services.cluster import fleet, obstacles
 from flowctl.services.control import Control, LazyBroker
-from flowctl.services.overview import overview
+from flowctl.services.monitoring.overview import overview
 from tests import stores
 
 

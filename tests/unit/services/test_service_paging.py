@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from flowctl.errors import InvalidInput
-from flowctl.model.call_queries import SORTED_IF_FEW, CallFilter
-from flowctl.services import calls
+from flowctl.model.calls.call_queries import SORTED_IF_FEW, CallFilter
+from flowctl.services.calls import calls
 
 NOBODY: Any = None
 

@@ -10,14 +10,17 @@ from pathlib import Path
 import pytest
 
 from flowctl.errors import InvalidInput, NotFound
-from flowctl.model.journal import Author
-from flowctl.model.reports import Sample
+from flowctl.model.cluster.journal import Author
+from flowctl.model.cluster.reports import Sample
 from flowctl.model.states import CallStatus, ProcessorStatus
 from flowctl.model.summaries import Trend
 from flowctl.planning.health import Health
-from flowctl.services import operations, past_graphs, processors, retention
+from flowctl.services import operations
+from flowctl.services.cluster import processors
 from flowctl.services.control import Control
-from flowctl.services.past_graphs import PastGraph
+from flowctl.services.monitoring import past_graphs
+from flowctl.services.monitoring.past_graphs import PastGraph
+from flowctl.services.records import retention
 from tests.screen import Home, shop
 from tests.screen import home as home_in
 from tests.stores import NOON, finished

@@ -10,7 +10,7 @@ import pytest
 
 from flowctl.model.states import ProcessorStatus
 from flowctl.planning.health import Health
-from flowctl.services import renaming
+from flowctl.services.networks import renaming
 from tests.screen import Home, shop
 from tests.screen import home as home_in
 from tests.stores import finished

@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 
 from flowctl.errors import Refused
-from flowctl.model.container import Container
-from flowctl.model.fleet import Resources
-from flowctl.model.flow import DeploymentSpec
-from flowctl.services import network_edits
+from flowctl.model.cluster.fleet import Resources
+from flowctl.model.networks.container import Container
+from flowctl.model.networks.flow import DeploymentSpec
 from flowctl.services.control import Control
+from flowctl.services.networks import network_edits
 from tests import stores
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from flowctl.errors import Refused
-from flowctl.services import systemd_units
+from flowctl.services.hosts import systemd_units
 from tests.systemd import complaints
 
 DROP_IN = "flowctl-agentd.service.d/podman.conf"

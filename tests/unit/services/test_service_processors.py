@@ -7,10 +7,11 @@ from pathlib import Path
 import pytest
 
 from flowctl.errors import InvalidInput
-from flowctl.model.flow import DeploymentSpec
-from flowctl.model.limits import Scale
-from flowctl.services import processors, recipes
+from flowctl.model.networks.flow import DeploymentSpec
+from flowctl.model.networks.limits import Scale
+from flowctl.services.cluster import processors
 from flowctl.services.control import Control
+from flowctl.services.networks import recipes
 from tests.stores import apply, processor, shop
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from flowctl.errors import InvalidInput, RecipeError
-from flowctl.services import python_flows, recipes
+from flowctl.services.networks import python_flows, recipes
 
 SHOP = """
 from flowctl.authoring import network, plug, processor, socket

@@ -9,11 +9,13 @@ import pytest
 
 from flowctl.broker.base import QueuePosition
 from flowctl.errors import NotFound
-from flowctl.model.flow import Socket
 from flowctl.model.ids import CallId, new_id
+from flowctl.model.networks.flow import Socket
 from flowctl.presenters import kinds
-from flowctl.services import calls, cancellations, queued, queues, sockets
+from flowctl.services.calls import calls, cancellations, queued
 from flowctl.services.control import Control
+from flowctl.services.networks import sockets
+from flowctl.services.queues import queues
 from tests import stores
 from tests.inbox import consuming
 

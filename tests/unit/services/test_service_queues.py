@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from flowctl.model.messages import Message
-from flowctl.services import queues
+from flowctl.model.calls.messages import Message
 from flowctl.services.control import Control
+from flowctl.services.queues import queues
 from tests.stores import apply, outgoing, shop
 
 QUEUE = "shop.store.save"

@@ -8,15 +8,19 @@ import pytest
 
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import RecipeError, Refused, TimedOut
-from flowctl.model.flow import PlugSpec, SocketSpec, Source, SourceKind
-from flowctl.model.naming import plug_name
-from flowctl.model.placement import Create
-from flowctl.model.reports import WorkerBeat
-from flowctl.model.schedule import Schedule
+from flowctl.model.cluster.placement import Create
+from flowctl.model.cluster.reports import WorkerBeat
+from flowctl.model.networks.flow import PlugSpec, SocketSpec, Source, SourceKind
+from flowctl.model.networks.naming import plug_name
+from flowctl.model.networks.schedule import Schedule
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
-from flowctl.services import change_log, fleet, health, network_edits, processors, queues, schedules
+from flowctl.render.networks.history import history, standing
+from flowctl.services import change_log
+from flowctl.services.calls import schedules
+from flowctl.services.cluster import fleet, health, processors
 from flowctl.services.control import Control
-from flowctl.views.history import history, standing
+from flowctl.services.networks import network_edits
+from flowctl.services.queues import queues
 from tests import stores
 
 PLUG = "shop.parse.rows-store.save"

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from flowctl import texts
-from flowctl.services import recipe_files
+from flowctl.services.networks import recipe_files
+from flowctl.text import texts
 from tests.unit.services.test_service_recipe_files import RECIPE, scaled
 
 TEXT = RECIPE.replace("licences", "für Zoë")

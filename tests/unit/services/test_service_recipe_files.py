@@ -9,11 +9,12 @@ import pytest
 from msgspec.structs import replace
 
 from flowctl.errors import Conflict, InvalidInput, Refused
-from flowctl.model.flow import NetworkSpec
-from flowctl.recipe import draft as drafted
-from flowctl.recipe.draft import Draft
-from flowctl.recipe.parse import parse
-from flowctl.services import drafts, recipe_files
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.recipe.editing import draft as drafted
+from flowctl.recipe.editing.draft import Draft
+from flowctl.recipe.load.parse import parse
+from flowctl.services.editing import drafts
+from flowctl.services.networks import recipe_files
 
 RECIPE = """\
 network: shop  # all of it

@@ -7,9 +7,11 @@ from pathlib import Path
 import pytest
 
 from flowctl.errors import Refused
-from flowctl.services import calls, networks, queues, recipes, sockets
-from flowctl.services.calls import Payload
+from flowctl.model.calls.messages import Payload
+from flowctl.services.calls import calls
 from flowctl.services.control import Control
+from flowctl.services.networks import networks, recipes, sockets
+from flowctl.services.queues import queues
 
 CODE = "{source: {code: 'def f(n): return n'}, sockets: {do: f}}"
 USERS = {

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from flowctl.model.flow import NetworkSpec, PlugSpec
-from flowctl.services import queues, recipes
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec
 from flowctl.services.control import Control
+from flowctl.services.networks import recipes
+from flowctl.services.queues import queues
 from tests.stores import apply, outgoing, processor, shop
 
 MANY = 250

@@ -5,17 +5,13 @@ from __future__ import annotations
 import pytest
 
 from flowctl.errors import Conflict, InvalidInput, Refused
-from flowctl.model.secret import SecretReference
-from flowctl.services import (
-    change_log,
-    processors,
-    renaming,
-    secret_values,
-    undo,
-    versions,
-)
+from flowctl.model.networks.secret import SecretReference
+from flowctl.services import change_log
+from flowctl.services.access import secret_values
+from flowctl.services.access.secret_keys import PrivateKeys
+from flowctl.services.cluster import processors
 from flowctl.services.control import Control
-from flowctl.services.secret_keys import PrivateKeys
+from flowctl.services.networks import renaming, undo, versions
 from tests.stores import apply, processor, shop
 
 

@@ -10,15 +10,17 @@ import pytest
 from msgspec import structs
 
 from flowctl.errors import TimedOut
-from flowctl.model.call_queries import CallFilter
-from flowctl.model.commits import Finished
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.messages import Failure, Outgoing, Payload
 from flowctl.model.ids import CallId, RunId
-from flowctl.model.messages import Failure, Outgoing
 from flowctl.model.states import CallStatus
-from flowctl.services import call_pages, cancellations, queues, replays, waiting
-from flowctl.services.calls import Payload
+from flowctl.services import waiting
+from flowctl.services.calls import cancellations, replays
+from flowctl.services.calls.replays import Choice
 from flowctl.services.control import Control
-from flowctl.services.replays import Choice
+from flowctl.services.queues import queues
+from flowctl.services.records import call_pages
 from tests.stores import NOON, apply, finished, outgoing, shop
 
 

@@ -12,13 +12,13 @@ from msgspec.structs import replace
 from flowctl.broker.base import QueueSpec
 from flowctl.broker.replies import reply_message
 from flowctl.errors import CallFailed, NotFound, PublishFailed, TimedOut
-from flowctl.model.calls import Answer
+from flowctl.model.calls.calls import Answer
 from flowctl.model.ids import CallId, new_id
 from flowctl.model.states import CallStatus
-from flowctl.services import calls, cancellations
+from flowctl.services.calls import calls, cancellations
+from flowctl.services.calls.outcomes import on_record, outcomes
+from flowctl.services.calls.replies import PendingCall, Requester, tell
 from flowctl.services.control import Control
-from flowctl.services.outcomes import on_record, outcomes
-from flowctl.services.replies import PendingCall, Requester, tell
 from tests.flows import socket
 from tests.stores import call, finished
 
@@ -168,7 +168,7 @@ def test_of_a_call_that_was_not_sent_here_it_is_not_said_that_it_is_queued(
 def test_a_call_that_a_worker_received_is_not_reported_as_waiting(
     control: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("flowctl.services.health.unserved", lambda *_: "")
+    monkeypatch.setattr("flowctl.services.cluster.health.unserved", lambda *_: "")
     pending = Requester(control).send(SOCKET, [calls.json_payload("1")])
     with pytest.raises(TimedOut, match="the call waits in its queue"):
         pending.wait(control, 0)

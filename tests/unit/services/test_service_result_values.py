@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.services import result_values
+from flowctl.render.cluster.stats import charts
 from flowctl.services.control import Control
-from flowctl.views.stats import charts
+from flowctl.services.monitoring import result_values
 from tests.screen import Home, Screen, shop
 from tests.screen import home as home_in
 from tests.stores import NOON, finished

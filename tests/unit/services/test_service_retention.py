@@ -7,11 +7,13 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from flowctl.errors import InvalidInput
+from flowctl.model.cluster.retention import AGES, DAY
 from flowctl.model.ids import CallId, new_id
-from flowctl.model.retention import AGES, DAY
 from flowctl.model.states import CallStatus
-from flowctl.services import cancellations, change_log, retention
+from flowctl.services import change_log
+from flowctl.services.calls import cancellations
 from flowctl.services.control import Control
+from flowctl.services.records import retention
 from tests.stores import call, finished
 
 SOON = datetime.now(UTC)

@@ -8,29 +8,22 @@ from typing import Any
 import pytest
 
 from flowctl.errors import Denied, InvalidInput, NotFound, StateDenied, StateUnavailable
-from flowctl.model.access import Role, Token
-from flowctl.model.call_queries import CallFilter
-from flowctl.model.flow import Task
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.cluster.access import Role, Token
+from flowctl.model.networks.flow import Task
 from flowctl.model.states import Desired
 from flowctl.presenters import kinds
-from flowctl.services import (
-    call_changes,
-    calls,
-    change_log,
-    fleet,
-    logs,
-    networks,
-    processors,
-    pulse,
-    queues,
-    recipes,
-    sockets,
-    tokens,
-    trash,
-    undo,
-)  # fmt: skip
+from flowctl.services import change_log
+from flowctl.services.access import tokens  # fmt: skip
+from flowctl.services.calls import calls
+from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
-from flowctl.tui.background_reads import Link, Reading
+from flowctl.services.logs import logs
+from flowctl.services.monitoring import pulse
+from flowctl.services.networks import networks, recipes, sockets, undo
+from flowctl.services.queues import queues, trash
+from flowctl.services.records import call_changes
+from flowctl.tui.core.background_reads import Link, Reading
 from tests.stores import NOON, apply, beat, shop
 
 Act = Callable[[Control], Any]

@@ -6,12 +6,13 @@ import dataclasses
 
 import pytest
 
-from flowctl.model.flow import NetworkSpec, PlugSpec, Track
-from flowctl.model.messages import Outgoing
+from flowctl.model.calls.messages import Outgoing
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec, Track
 from flowctl.model.states import CallStatus
-from flowctl.services import cancellations, queued, queues
+from flowctl.services.calls import cancellations, queued
+from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.control import Control
-from flowctl.services.run_progress import RunProgress
+from flowctl.services.queues import queues
 from tests.crews import Still
 from tests.stores import apply, finished, outgoing, processor, shop
 

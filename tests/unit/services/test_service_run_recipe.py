@@ -4,12 +4,12 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.config.settings import load
 from flowctl.errors import InvalidInput
-from flowctl.model.flow import NetworkSpec
-from flowctl.recipe.parse import parse
-from flowctl.services import run_recipe
-from flowctl.services.calls import json_payload, text_payload
-from flowctl.settings import load
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.recipe.load.parse import parse
+from flowctl.services.calls.calls import json_payload, text_payload
+from flowctl.services.local import run_recipe
 
 FLOW = """\
 version: 1

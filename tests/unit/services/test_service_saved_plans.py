@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from flowctl.errors import RecipeError
-from flowctl.services import recipes
 from flowctl.services.control import Control
+from flowctl.services.networks import recipes
 from tests import stores
 
 

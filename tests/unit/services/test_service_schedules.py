@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.config.settings import load
 from flowctl.errors import InvalidInput
-from flowctl.model.schedule import Schedule
-from flowctl.services import schedules
+from flowctl.model.networks.schedule import Schedule
+from flowctl.services.calls import schedules
 from flowctl.services.control import open_control
-from flowctl.settings import load
 from tests.stores import apply, shop
 
 

@@ -10,7 +10,7 @@ from threading import Thread
 import pytest
 
 from flowctl.errors import Refused, Unavailable
-from flowctl.services.ssh import Shell, _Session
+from flowctl.services.hosts.ssh import Shell, _Session
 from tests.cluster import PATIENCE, until
 
 

@@ -10,10 +10,11 @@ from typing import Any
 from msgspec import structs
 
 from flowctl.model.states import Desired
-from flowctl.services import network_requests, processors, undo
+from flowctl.services.calls.results import RecordedCall, recorded
+from flowctl.services.cluster import processors
 from flowctl.services.control import Control
-from flowctl.services.results import RecordedCall, recorded
-from flowctl.state.drivers import Mode
+from flowctl.services.networks import network_requests, undo
+from flowctl.state.db.drivers import Mode
 from tests import stores
 
 

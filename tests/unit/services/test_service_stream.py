@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.config.settings import load
 from flowctl.services.control import open_control
-from flowctl.services.stream import EventFilter, unknown_names
-from flowctl.settings import load
+from flowctl.services.monitoring.stream import EventFilter, unknown_names
 from tests import stores
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.services import subordinate_ids
+from flowctl.services.hosts import subordinate_ids
 
 
 @pytest.fixture

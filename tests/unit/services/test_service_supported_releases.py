@@ -2,8 +2,8 @@ import doctest
 
 import pytest
 
-from flowctl.services import supported_releases
-from flowctl.services.supported_releases import PRODUCTS, find_release
+from flowctl.services.maintenance import supported_releases
+from flowctl.services.maintenance.supported_releases import PRODUCTS, find_release
 
 
 def test_the_examples_hold() -> None:

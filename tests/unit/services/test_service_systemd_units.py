@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from flowctl.errors import Refused
-from flowctl.services import systemd_units
+from flowctl.services.hosts import systemd_units
 
 
 @pytest.mark.parametrize("place", ["/root/.local/share/pipx/venvs/flowctl", "/home/ann/.venv"])

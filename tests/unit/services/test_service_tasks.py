@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from flowctl.errors import InvalidInput, NotFound
-from flowctl.services import tasks
-from flowctl.views.functions import kind, signature
+from flowctl.render.networks.functions import kind, signature
+from flowctl.services.networks import tasks
 
 
 @pytest.mark.parametrize(

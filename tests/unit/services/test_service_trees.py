@@ -7,8 +7,8 @@ import pytest
 
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.summaries import TreeItem
-from flowctl.services import trees
 from flowctl.services.control import Control
+from flowctl.services.monitoring import trees
 from tests import screen, shopfloor
 
 

@@ -10,14 +10,16 @@ from typing import Any
 import pytest
 
 from flowctl.errors import Refused
+from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId, RunId
-from flowctl.model.local_run import Trial
-from flowctl.model.messages import Message, Outgoing
+from flowctl.model.local_run import SocketInputs, Trial
 from flowctl.model.states import CallStatus
-from flowctl.recipe.parse import parse
-from flowctl.services import calls, queues, run_recipe, sockets, trials
-from flowctl.services.run_recipe import SocketInputs
-from flowctl.views.trials import call_tree
+from flowctl.recipe.load.parse import parse
+from flowctl.render.calls.trials import call_tree
+from flowctl.services.calls import calls
+from flowctl.services.local import run_recipe, trials
+from flowctl.services.networks import sockets
+from flowctl.services.queues import queues
 from tests import screen
 from tests.cluster import until
 from tests.screen import Home

@@ -11,12 +11,13 @@ import msgspec
 
 from agentd.log_server import LogServer
 from flowctl import decoding
-from flowctl.model.fleet import Resources
-from flowctl.model.log_requests import Ask
+from flowctl.model.cluster.fleet import Resources
+from flowctl.model.cluster.log_requests import Ask
 from flowctl.model.states import Desired
-from flowctl.services import remote_logs, unused_images
 from flowctl.services.agent_questions import Question
 from flowctl.services.control import Control, open_control
+from flowctl.services.logs import remote_logs
+from flowctl.services.maintenance import unused_images
 from tests import stores
 from tests.cluster import until
 from tests.command import Command

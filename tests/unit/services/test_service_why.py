@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from flowctl.model.flow import Source, SourceKind
-from flowctl.model.limits import Rate
-from flowctl.services import queues
+from flowctl.model.networks.flow import Source, SourceKind
+from flowctl.model.networks.limits import Rate
 from flowctl.services.control import Control
-from flowctl.services.why import why
+from flowctl.services.monitoring.why import why
+from flowctl.services.queues import queues
 from tests import stores
 from tests.unit.services.test_service_blocked_messages import QUEUE, declare, look, serve
 

@@ -8,8 +8,10 @@ import pytest
 
 from flowctl.cli import app as shell
 from flowctl.errors import Refused
-from flowctl.services import calls, change_log, recipes, sockets, undo
-from flowctl.services.calls import Payload
+from flowctl.model.calls.messages import Payload
+from flowctl.services import change_log
+from flowctl.services.calls import calls
+from flowctl.services.networks import recipes, sockets, undo
 from tests import screen
 
 

@@ -9,12 +9,13 @@ import pytest
 from msgspec.structs import replace
 
 from flowctl.errors import Conflict
-from flowctl.model.flow import NetworkSpec
-from flowctl.model.limits import Scale
-from flowctl.recipe import draft as drafted
-from flowctl.services import drafts, recipes, undo
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.model.networks.limits import Scale
+from flowctl.recipe.editing import draft as drafted
 from flowctl.services.control import Control
-from flowctl.services.network_edits import Edit
+from flowctl.services.editing import drafts
+from flowctl.services.networks import recipes, undo
+from flowctl.services.networks.network_edits import Edit
 from tests import screen
 
 

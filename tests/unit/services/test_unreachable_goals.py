@@ -8,15 +8,18 @@ import pytest
 from msgspec.structs import replace
 
 from flowctl.errors import Refused, TimedOut
-from flowctl.model.flow import DeploymentSpec
-from flowctl.model.placement import Create, Retire
-from flowctl.model.reports import WorkerBeat
+from flowctl.model.cluster.placement import Create, Retire
+from flowctl.model.cluster.reports import WorkerBeat
+from flowctl.model.networks.flow import DeploymentSpec
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
 from flowctl.planning.placement import plan
-from flowctl.services import calls, health, processors, sockets, waiting
+from flowctl.services import waiting
+from flowctl.services.calls import calls
+from flowctl.services.calls.stalled_calls import StallWatch
+from flowctl.services.cluster import health, processors
 from flowctl.services.control import Control
-from flowctl.services.stalled_calls import StallWatch
-from schedulerd.fleet_health import write_health
+from flowctl.services.networks import sockets
+from schedulerd.fleet.fleet_health import write_health
 from tests import stores
 
 PLACE = {"network": "shop", "processor": "parse", "agent": "h1", "deployment": "parse.deploy1"}

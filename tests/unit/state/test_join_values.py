@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from flowctl.state import join_values
+from flowctl.state.calls import join_values
 
 
 @pytest.mark.parametrize("looks", range(4))

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 
-from flowctl.state.commit import _WITH_INPUT, _results
-from flowctl.state.outbox import posted
-from flowctl.state.postgres_commit import PROCEDURE
-from flowctl.state.rows import event_rows
+from flowctl.state.backends.postgres_commit import PROCEDURE
+from flowctl.state.calls.commit import _WITH_INPUT, _results
+from flowctl.state.calls.outbox import posted
+from flowctl.state.db.rows import event_rows
 from flowctl.state.store import open_store
 
 

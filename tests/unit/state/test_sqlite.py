@@ -5,7 +5,7 @@ from __future__ import annotations
 import sqlite3
 from typing import Any
 
-from flowctl.state.sqlite import SqliteDriver
+from flowctl.state.backends.sqlite import SqliteDriver
 
 
 class Heard(sqlite3.Cursor):

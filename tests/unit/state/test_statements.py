@@ -11,11 +11,11 @@ import pytest
 from peewee import SQL
 
 from flowctl.model.states import AgentStatus
-from flowctl.state.database import Database
-from flowctl.state.drivers import Mode
-from flowctl.state.rows import delete, insert, select, update
+from flowctl.state.db.database import Database
+from flowctl.state.db.drivers import Mode
+from flowctl.state.db.rows import delete, insert, select, update
+from flowctl.state.db.tables import AgentRow, CounterRow
 from flowctl.state.store import open_store
-from flowctl.state.tables import AgentRow, CounterRow
 from tests import stores
 
 CONDITIONS = {

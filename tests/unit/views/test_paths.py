@@ -5,7 +5,7 @@ from datetime import timedelta
 from msgspec.structs import replace
 
 from flowctl.model.states import CallStatus
-from flowctl.views.paths import hops, whole
+from flowctl.render.calls.paths import hops, whole
 from tests import stores
 
 

@@ -3,10 +3,10 @@
 import pytest
 from rich.cells import cell_len
 
-from flowctl.tui import pager
-from flowctl.views import text_width
-from flowctl.views.lines import changes, cut_off, folded, line
-from flowctl.views.listing import elide
+from flowctl.render.basics import text_width
+from flowctl.render.basics.lines import changes, cut_off, folded, line
+from flowctl.render.basics.listing import elide
+from flowctl.tui.widgets import pager
 
 
 @pytest.mark.parametrize(

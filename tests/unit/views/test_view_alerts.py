@@ -3,7 +3,7 @@
 import pytest
 
 from flowctl.errors import Misconfigured
-from flowctl.model.alerts import METRICS
+from flowctl.model.cluster.alerts import METRICS
 from flowctl.planning.alert_rules import DEFAULTS, rules_of, sentence
 
 

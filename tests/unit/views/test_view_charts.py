@@ -7,7 +7,7 @@ import doctest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from flowctl.views import charts
+from flowctl.render.basics import charts
 
 VALUES = st.lists(st.none() | st.floats(0, 1e12, allow_nan=False), max_size=50)
 

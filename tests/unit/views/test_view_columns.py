@@ -8,9 +8,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from flowctl.errors import InvalidInput
-from flowctl.views.columns import Pick, by_value, only, ordered, picked
-from flowctl.views.context_lines import ContextFilter
-from flowctl.views.table import Field, build
+from flowctl.render.basics.columns import Pick, by_value, only, ordered, picked
+from flowctl.render.basics.context_lines import ContextFilter
+from flowctl.render.basics.table import Field, build
 
 NOW = datetime(2026, 11, 5, tzinfo=UTC)
 FIELDS = (

@@ -3,8 +3,8 @@
 import pytest
 
 from flowctl.errors import InvalidInput
-from flowctl.model.naming import nearest
-from flowctl.views.kinds import KINDS, address, kind_of
+from flowctl.model.networks.naming import nearest
+from flowctl.render.basics.kinds import KINDS, address, kind_of
 
 
 @pytest.mark.parametrize(

@@ -1,8 +1,8 @@
 """Listings: identity, order, room, and where the cursor goes."""
 
-from flowctl.views.filters import parse
-from flowctl.views.lines import Line, Span, changes, line
-from flowctl.views.listing import (
+from flowctl.render.basics.filters import parse
+from flowctl.render.basics.lines import Line, Span, changes, line
+from flowctl.render.basics.listing import (
     Board,
     Row,
     SortOrder,
@@ -14,8 +14,8 @@ from flowctl.views.listing import (
     next_order,
     widths,
 )
-from flowctl.views.table import Column, Table
-from flowctl.views.tones import Tone
+from flowctl.render.basics.table import Column, Table
+from flowctl.render.basics.tones import Tone
 
 COLUMNS = (
     Column("NAME", key="name"), Column("NETWORK", key="network"), Column("CPUS", right=True, key="cpus"),

@@ -7,10 +7,10 @@ import doctest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from flowctl.model.canvas import BOUND
-from flowctl.model.inputs import ARGUMENTS
-from flowctl.views import message_bodies
-from flowctl.views.call_tables import body_text, body_value
+from flowctl.model.calls.canvas import BOUND
+from flowctl.model.calls.inputs import ARGUMENTS
+from flowctl.render.basics import message_bodies
+from flowctl.render.calls.call_tables import body_text, body_value
 
 
 def test_the_examples_are_true() -> None:

@@ -5,12 +5,13 @@ import json
 import pytest
 from msgspec.structs import replace
 
-from flowctl.cli.flags import Flags
-from flowctl.cli.output_filters import shaped
-from flowctl.recipe.diff import diff
-from flowctl.recipe.parse import parse
-from flowctl.views import changes, fleet, flow_tables
-from flowctl.views.table import documented
+from flowctl.cli.frame.flags import Flags
+from flowctl.cli.frame.output_filters import shaped
+from flowctl.recipe.changes.diff import diff
+from flowctl.recipe.load.parse import parse
+from flowctl.render.basics.table import documented
+from flowctl.render.cluster import fleet
+from flowctl.render.networks import changes, flow_tables
 from tests import fleets
 
 AGENTS = fleet.agents([fleets.agent("h1", cpus=4), fleets.agent("h2", cpus=8)], fleets.START)

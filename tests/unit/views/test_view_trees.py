@@ -1,10 +1,10 @@
 """Trees: rails for the shell, folds for the screen."""
 
 from flowctl.model.summaries import TreeItem
-from flowctl.views import trees
-from flowctl.views.filters import parse
-from flowctl.views.listing import SortOrder
-from flowctl.views.trees import FIRST_LEVELS, SMALL, CollapsedRows, forest, table, visible
+from flowctl.render.basics.filters import parse
+from flowctl.render.basics.listing import SortOrder
+from flowctl.render.cluster import trees
+from flowctl.render.cluster.trees import FIRST_LEVELS, SMALL, CollapsedRows, forest, table, visible
 
 
 def processor(name: str, *below: TreeItem, **document: object) -> TreeItem:

@@ -9,6 +9,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
+from agentd.execution.identity import Identity
 from agentd.worker.assignment_watcher import (
     CLAIM_LEASE,
     ORPHAN_AFTER,
@@ -17,18 +18,17 @@ from agentd.worker.assignment_watcher import (
     TICK,
     AssignmentWatcher,
 )
-from agentd.worker.cancellations import Cancellations
-from agentd.worker.identity import Identity
+from agentd.worker.intake.cancellations import Cancellations
 from flowctl.clock import SystemClock
 from flowctl.errors import StateUnavailable
-from flowctl.model.flow import Task
+from flowctl.model.cluster.placement import Create
 from flowctl.model.ids import CallId, RunId, alone
-from flowctl.model.placement import Create
+from flowctl.model.networks.flow import Task
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
-from flowctl.state.bulk_sql import insert_new
-from flowctl.state.drivers import Mode
-from flowctl.state.rows import bump_revision
+from flowctl.state.db.bulk_sql import insert_new
+from flowctl.state.db.drivers import Mode
+from flowctl.state.db.rows import bump_revision
 from tests import stores
 
 

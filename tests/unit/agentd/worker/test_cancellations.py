@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from agentd.worker.cancellations import Cancellations
-from agentd.worker.triage import key_of
+from agentd.worker.intake.cancellations import Cancellations
+from agentd.worker.intake.triage import key_of
 from flowctl.model.ids import alone
 from tests import crews
 from tests.flows import item, route

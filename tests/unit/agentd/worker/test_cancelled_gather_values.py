@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from agentd.worker.routing import settle
-from flowctl.model.call_events import BY_USER
-from flowctl.model.messages import Gather
-from flowctl.model.plug_messages import ABSENT
+from agentd.worker.call.routing import settle
+from flowctl.model.calls.call_events import BY_USER
+from flowctl.model.calls.messages import Gather
+from flowctl.model.calls.plug_messages import ABSENT
 from tests import flows
 from tests.stores import NOON
 

@@ -9,13 +9,13 @@ from typing import Any
 import msgspec
 import pytest
 
-from agentd.worker.canvas_steps import bind, reject, settle
-from agentd.worker.routing import CallOutput, Route
-from flowctl.model.canvas import BOUND, FAILURE, Parallel
-from flowctl.model.flow import Argument, PlugKind
-from flowctl.model.limits import Retry
-from flowctl.model.messages import Failure
-from flowctl.model.nodes import ProcessorType
+from agentd.worker.call.canvas_steps import bind, reject, settle
+from agentd.worker.call.routing import CallOutput, Route
+from flowctl.model.calls.canvas import BOUND, FAILURE, Parallel
+from flowctl.model.calls.messages import Failure
+from flowctl.model.networks.flow import Argument, PlugKind
+from flowctl.model.networks.limits import Retry
+from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.states import CallStatus
 from tests.flows import NOW, item, message, outcome, plug, processor, route, socket
 
@@ -31,7 +31,7 @@ def test_the_result_of_a_step_goes_to_its_canvas_alone() -> None:
 
 
 def test_steps_are_recorded_whatever_is_tracked() -> None:
-    from flowctl.model.flow import Track
+    from flowctl.model.networks.flow import Track
 
     made = settle(route(track=Track.NONE), message(canvas="c:0"), outcome(), NOW, 0.5)
     assert made.record

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from agentd.worker import cgroups
+from agentd.worker.executors import cgroups
 from tests import crews
 from tests.flows import item, route
 

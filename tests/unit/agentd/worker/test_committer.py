@@ -10,15 +10,15 @@ from typing import Any
 
 import pytest
 
-from agentd.worker.batches import Commit, CommitterCallbacks
-from agentd.worker.committer import Committer
+from agentd.worker.commit.batches import Commit, CommitterCallbacks
+from agentd.worker.commit.committer import Committer
 from flowctl.clock import SystemClock
 from flowctl.errors import StateUnavailable
-from flowctl.model.calls import Call
-from flowctl.model.calls import Event as LogLine
-from flowctl.model.commits import Finished
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.calls import Event as LogLine
+from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.messages import Outgoing
 from flowctl.model.ids import CallId
-from flowctl.model.messages import Outgoing
 from tests.flows import NOW, item, route
 from tests.stores import finished
 

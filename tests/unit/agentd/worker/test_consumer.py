@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from agentd.worker.consumer import ACK_DELAY, Consumer
+from agentd.worker.intake.consumer import ACK_DELAY, Consumer
 from flowctl.broker.base import Broken, Delivery
 from tests.flows import delivery
 from tests.screen import StillClock

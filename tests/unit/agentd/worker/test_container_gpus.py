@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from agentd.gpu_assignments import Gpu, OfferedGpus, offer
-from agentd.worker.executor_setup import make_executor
-from agentd.worker.executors import Executor
-from agentd.worker.identity import Identity
-from flowctl.model.container import Container
-from flowctl.model.reservations import Reservation
+from agentd.execution.identity import Identity
+from agentd.host.gpu_assignments import Gpu, OfferedGpus, offer
+from agentd.worker.executors.executor_setup import make_executor
+from agentd.worker.executors.executors import Executor
+from flowctl.model.networks.container import Container
+from flowctl.model.networks.reservations import Reservation
 from tests.inbox import until
 from tests.playbook import assigned
 

@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
+from agentd.execution.frames import Frame, Kind
 from agentd.runtime.console import Capture
 from agentd.runtime.failures import failure_of
-from agentd.worker.active_call import ActiveCall
-from agentd.worker.frames import Frame, Kind
-from agentd.worker.masking import Mask
-from agentd.worker.outcomes import crashed, handle_frame
+from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.call.masking import Mask
+from agentd.worker.executors.outcomes import crashed, handle_frame
 from flowctl.clock import SystemClock
 from tests.flows import item, route
 

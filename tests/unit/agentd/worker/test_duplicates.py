@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from agentd.worker.active_call import ActiveCall
-from agentd.worker.duplicates import Duplicates
+from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.commit.duplicates import Duplicates
 from flowctl.clock import SystemClock
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from agentd.execution.identity import Identity
 from agentd.worker.assignment_watcher import AssignmentWatcher
-from agentd.worker.identity import Identity
 from flowctl.services.control import Control
 
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 
-from agentd.worker.emitted_events import MAX_EVENTS, EmittedEvents, emission
-from flowctl.model.call_events import MOST_DATA, Mark
-from flowctl.model.event_documents import documents
+from agentd.worker.call.emitted_events import MAX_EVENTS, EmittedEvents, emission
+from flowctl.model.calls.call_events import MOST_DATA, Mark
+from flowctl.model.cluster.event_documents import documents
 from tests.flows import NOW, message
 
 PLACE = ("shop", "parse.rows")

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from agentd.worker.frames import Frame, Kind
-from agentd.worker.outcomes import crashed, handle_frame, timed_out
-from agentd.worker.routing import CallEnd, settle
+from agentd.execution.frames import Frame, Kind
+from agentd.worker.call.routing import CallEnd, settle
+from agentd.worker.executors.outcomes import crashed, handle_frame, timed_out
 from flowctl.clock import SystemClock
-from flowctl.model.limits import Retry
+from flowctl.model.networks.limits import Retry
 from flowctl.model.states import CallStatus
 from tests.executors import BASE, Bench
 from tests.flows import NOW, item, message, route

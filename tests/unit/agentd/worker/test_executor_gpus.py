@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from agentd.gpu_assignments import Gpu, OfferedGpus, offer
-from agentd.worker.executor_setup import make_executor
-from agentd.worker.executors import Executor
-from agentd.worker.identity import Identity
-from agentd.worker.status_file import read_status
+from agentd.execution.identity import Identity
+from agentd.host.gpu_assignments import Gpu, OfferedGpus, offer
+from agentd.worker.call.status_file import read_status
+from agentd.worker.executors.executor_setup import make_executor
+from agentd.worker.executors.executors import Executor
 from agentd.worker.status_report import WAITS_FOR_GPUS, StatusReporter, WorkerSnapshot
-from flowctl.model.reservations import Reservation
+from flowctl.model.networks.reservations import Reservation
 from flowctl.model.states import WorkerStatus
 from tests import crews
 from tests.playbook import SITE, Playbook, assigned
@@ -79,7 +79,7 @@ def test_new_executors_wait_for_the_gpus_of_those_that_they_replace(stand: Stand
 def test_a_gpu_is_free_when_all_processes_of_its_executor_have_ended(
     stand: Stand, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("agentd.worker.executors.find_group", lambda _pid, _token: {1})
+    monkeypatch.setattr("agentd.worker.executors.executors.find_group", lambda _pid, _token: {1})
     (first, _second), pool = stand.crew.pool, stand.crew.pool
     first.kill()
     stand.turn_until(lambda: first not in list(pool))

@@ -11,12 +11,12 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from agentd.worker.active_call import ActiveCall
-from agentd.worker.batches import Commit
-from agentd.worker.executor_manager import RECALL_AFTER
-from agentd.worker.pool import STOP_LIMIT
-from agentd.worker.prefetch import MAX_LINGER, MeanDuration
-from flowctl.model.messages import Outgoing
+from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.commit.batches import Commit
+from agentd.worker.executors.executor_manager import RECALL_AFTER
+from agentd.worker.executors.pool import STOP_LIMIT
+from agentd.worker.intake.prefetch import MAX_LINGER, MeanDuration
+from flowctl.model.calls.messages import Outgoing
 from tests import crews
 from tests.flows import item, message, route
 from tests.stores import finished
@@ -103,7 +103,7 @@ def test_a_crash_after_a_recall_is_the_fault_of_the_call_that_ran(stand: Stand) 
 def test_a_generator_without_an_end_fails_before_it_fills_the_memory_of_its_worker(
     stand: Stand, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("agentd.worker.outcomes.MAX_YIELDED", 4 << 20)
+    monkeypatch.setattr("agentd.worker.executors.outcomes.MAX_YIELDED", 4 << 20)
     items = [call(-1), call(1)]
     stand.give(items)
     stand.turn_until(lambda: stand.ended)

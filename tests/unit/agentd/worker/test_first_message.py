@@ -12,13 +12,13 @@ import psutil
 import pytest
 from msgspec import structs
 
-from agentd.worker import spare_executor
+from agentd.execution.fork_requests import allows_spare
+from agentd.execution.identity import Identity
 from agentd.worker.assignment_watcher import DECLARE_AFTER, AssignmentWatcher
-from agentd.worker.executor_setup import make_executor, scratch_of
-from agentd.worker.fork_requests import allows_spare
-from agentd.worker.identity import Identity
-from flowctl.model.placement import Create
-from flowctl.model.reservations import Reservation
+from agentd.worker.executors import spare_executor
+from agentd.worker.executors.executor_setup import make_executor, scratch_of
+from flowctl.model.cluster.placement import Create
+from flowctl.model.networks.reservations import Reservation
 from flowctl.services.control import Control
 from tests import stores
 from tests.cluster import has_ended, until

@@ -12,11 +12,11 @@ from msgspec import structs
 from agentd.runtime.outputs import Emitter
 from agentd.runtime.values import Fault
 from agentd.runtime.wire import Wire
-from agentd.worker.builtin_processors import call_extras
-from agentd.worker.executors import call_head
-from agentd.worker.routing import CallOutput, Route, settle
-from flowctl.model.flow import PlugKind
-from flowctl.model.messages import Failure
+from agentd.worker.call.builtin_processors import call_extras
+from agentd.worker.call.routing import CallOutput, Route, settle
+from agentd.worker.executors.executors import call_head
+from flowctl.model.calls.messages import Failure
+from flowctl.model.networks.flow import PlugKind
 from tests.flows import NOW, item, message, outcome, plug, route
 
 SAVE = plug("parse.rows", "store.save")

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agentd.worker.frames import Kind, Reader, pack
+from agentd.execution.frames import Kind, Reader, pack
 from flowctl.errors import Malformed
 
 FRAMES = st.lists(

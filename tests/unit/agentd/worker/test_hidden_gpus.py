@@ -6,15 +6,15 @@ from pathlib import Path
 
 import pytest
 
-from agentd import host_offer
-from agentd.gpu_assignments import Gpu, OfferedGpus, offer
-from agentd.host_offer import HostOffer
-from agentd.worker.executor_setup import needs_new_executors
-from agentd.worker.hidden_gpus import HIDDEN, hide_gpus
-from agentd.worker.identity import Identity
-from flowctl.model.fleet import Resources
-from flowctl.model.placement import Create
-from flowctl.model.reservations import Offer, Reservation
+from agentd.execution.identity import Identity
+from agentd.host import host_offer
+from agentd.host.gpu_assignments import Gpu, OfferedGpus, offer
+from agentd.host.hidden_gpus import HIDDEN, hide_gpus
+from agentd.host.host_offer import HostOffer
+from agentd.worker.executors.executor_setup import needs_new_executors
+from flowctl.model.cluster.fleet import Resources
+from flowctl.model.cluster.placement import Create
+from flowctl.model.networks.reservations import Offer, Reservation
 from flowctl.services.control import Control
 from tests import stores
 

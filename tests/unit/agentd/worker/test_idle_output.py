@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from agentd.worker.executors import Executor
-from agentd.worker.masking import Mask
+from agentd.worker.call.masking import Mask
+from agentd.worker.executors.executors import Executor
 from tests import crews
 from tests.flows import item, route
 

@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from agentd.worker.idle_timer import IdleTimer
-from flowctl.model.placement import Assignment
+from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import DeploymentStatus, Desired
 from tests.playbook import assigned
 

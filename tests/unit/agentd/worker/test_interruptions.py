@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from agentd.runtime.interrupts import GRACE
-from agentd.worker.interruption import DUMP_SECONDS
-from flowctl.model.messages import Failure
+from agentd.worker.call.interruption import DUMP_SECONDS
+from flowctl.model.calls.messages import Failure
 from tests import crews
 from tests.flows import item, route
 

@@ -6,13 +6,13 @@ from typing import Any
 import msgspec
 import pytest
 
-from agentd.worker.active_call import ActiveCall
-from agentd.worker.joins import arrival, complete, is_join
+from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.call.joins import arrival, complete, is_join
 from flowctl.errors import Malformed
-from flowctl.model.flow import Argument, Join, JoinMode
-from flowctl.model.joining import Slot, needs
-from flowctl.model.messages import Gather
-from flowctl.model.plug_messages import ABSENT
+from flowctl.model.calls.joining import Slot, needs
+from flowctl.model.calls.messages import Gather
+from flowctl.model.calls.plug_messages import ABSENT
+from flowctl.model.networks.flow import Argument, Join, JoinMode
 from tests.flows import item, message, plug, route
 
 LEFT = plug("a.x", "add.pair", argument="left")

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from agentd import linux
-from agentd.worker.frames import Kind, Reader, pack
-from agentd.worker.launch import Launched, clean_environment, find_group, kill_group, spawn
+from agentd.execution.frames import Kind, Reader, pack
+from agentd.execution.launch import Launched, clean_environment, find_group, kill_group, spawn
+from agentd.system import linux
 from tests.inbox import PATIENCE, until
 
 pytestmark = pytest.mark.process

@@ -9,13 +9,13 @@ from typing import cast
 
 import pytest
 
-from agentd import codefiles
-from agentd.worker import loaded_files
-from agentd.worker.loaded_files import LoadedCode
-from agentd.worker.pool import Pool
+from agentd.provisioning import codefiles
+from agentd.worker.executors import loaded_files
+from agentd.worker.executors.loaded_files import LoadedCode
+from agentd.worker.executors.pool import Pool
 from flowctl.clock import SystemClock
-from flowctl.model.flow import ProcessorSpec, Source, SourceKind
-from flowctl.model.placement import Assignment
+from flowctl.model.cluster.placement import Assignment
+from flowctl.model.networks.flow import ProcessorSpec, Source, SourceKind
 
 
 class Executors:

@@ -1,6 +1,6 @@
 """Which running calls are shown, and which are held by a lease."""
 
-from agentd.worker.long_calls import CLAIMED_AFTER, SHOWN_AFTER, LongCalls
+from agentd.worker.commit.long_calls import CLAIMED_AFTER, SHOWN_AFTER, LongCalls
 from flowctl.clock import SystemClock
 from flowctl.model.states import CallStatus
 from tests.flows import item, route

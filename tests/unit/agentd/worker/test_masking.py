@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agentd.worker.masking import Mask
-from agentd.worker.transcript import Transcript
+from agentd.worker.call.masking import Mask
+from agentd.worker.call.transcript import Transcript
 
 KEY = "sk_live_51H8"
 PEM = "-----BEGIN KEY-----\nMIIEvQIBADAN\nq2f5Lx0Wz9aB\n-----END KEY-----\n"

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from agentd.worker.routing import CallEnd, settle
+from agentd.worker.call.routing import CallEnd, settle
 from flowctl.clock import SystemClock
 from flowctl.model.states import CallStatus
 from tests import crews

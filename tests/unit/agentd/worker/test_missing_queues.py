@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
+from agentd.execution.identity import Identity
 from agentd.worker.assignment_watcher import AssignmentWatcher
-from agentd.worker.identity import Identity
-from flowctl.model.access import Account, Role
+from flowctl.model.cluster.access import Account, Role
+from flowctl.model.cluster.placement import Create
 from flowctl.model.ids import RunId
-from flowctl.model.placement import Create
 from flowctl.services.control import Control
 from tests import stores
 

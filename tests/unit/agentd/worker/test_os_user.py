@@ -17,9 +17,9 @@ from typing import Any
 
 import pytest
 
-from agentd.worker.frames import Kind, Reader, pack
-from agentd.worker.launch import Launched, kill_group, spawn
-from agentd.worker.os_user import (
+from agentd.execution.frames import Kind, Reader, pack
+from agentd.execution.launch import Launched, kill_group, spawn
+from agentd.execution.os_user import (
     OsUser,
     check_access,
     find_user,
@@ -28,7 +28,7 @@ from agentd.worker.os_user import (
     share,
 )
 from flowctl.errors import Denied
-from flowctl.hardening import keep_capabilities
+from flowctl.process.hardening import keep_capabilities
 from tests.inbox import PATIENCE
 
 pytestmark = pytest.mark.process

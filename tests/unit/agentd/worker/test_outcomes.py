@@ -4,8 +4,8 @@ import signal
 
 import pytest
 
-from agentd.worker.frames import Frame, Kind
-from agentd.worker.outcomes import cancelled, crashed, handle_frame, timed_out
+from agentd.execution.frames import Frame, Kind
+from agentd.worker.executors.outcomes import cancelled, crashed, handle_frame, timed_out
 from flowctl.clock import SystemClock
 from tests.flows import item, route
 

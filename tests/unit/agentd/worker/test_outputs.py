@@ -11,10 +11,10 @@ from typing import Any
 
 import pytest
 
-from agentd.worker.outputs import Batch, Outputs
+from agentd.worker.commit.outputs import Batch, Outputs
 from flowctl.clock import SystemClock
 from flowctl.errors import BrokerUnavailable, PublishFailed
-from flowctl.model.messages import Outgoing
+from flowctl.model.calls.messages import Outgoing
 from tests.flows import message
 
 PATIENCE = 90.0

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from agentd.worker.permits import Permits
+from agentd.worker.executors.permits import Permits
 
 
 @pytest.fixture

@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agentd.worker.prefetch import MAX_AHEAD, MAX_PREFETCH, MeanDuration, ahead, window
+from agentd.worker.intake.prefetch import MAX_AHEAD, MAX_PREFETCH, MeanDuration, ahead, window
 
 
 def test_nothing_is_held_without_executors() -> None:

@@ -7,7 +7,7 @@ import pytest
 from agentd.worker.provided_queues import provide
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import BrokerUnavailable
-from flowctl.model.access import Account, Role
+from flowctl.model.cluster.access import Account, Role
 from flowctl.services.control import Control
 from tests.stores import NOON
 

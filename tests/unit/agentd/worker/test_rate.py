@@ -2,8 +2,8 @@
 
 import pytest
 
-from agentd.worker.rate import TokenBucket
-from flowctl.model.limits import Rate, RateScope
+from agentd.worker.intake.rate import TokenBucket
+from flowctl.model.networks.limits import Rate, RateScope
 
 
 def started(bucket: TokenBucket, until: float, step: float = 0.01) -> int:

@@ -11,11 +11,11 @@ from msgspec import structs
 from agentd.runtime.outputs import Emitter
 from agentd.runtime.values import Fault
 from agentd.runtime.wire import Wire
-from agentd.worker.builtin_processors import call_extras
-from agentd.worker.executors import call_head
-from agentd.worker.routing import CallOutput, settle
-from flowctl.model.flow import PlugSpec
-from flowctl.model.naming import kept_name
+from agentd.worker.call.builtin_processors import call_extras
+from agentd.worker.call.routing import CallOutput, settle
+from agentd.worker.executors.executors import call_head
+from flowctl.model.networks.flow import PlugSpec
+from flowctl.model.networks.naming import kept_name
 from tests.flows import NOW, item, message, outcome, plug, route
 
 BEFORE = PlugSpec(source="parse.rows", target="report.sessions", argument="visits")

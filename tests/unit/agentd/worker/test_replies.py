@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from agentd.worker.active_call import ActiveCall
-from agentd.worker.replies import replies_from_record, replies_of
-from flowctl.model.messages import Failure
+from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.commit.replies import replies_from_record, replies_of
+from flowctl.model.calls.messages import Failure
 from flowctl.model.states import CallStatus
-from flowctl.services.replies import is_whole
+from flowctl.services.calls.replies import is_whole
 from tests.flows import message, route
 from tests.stores import NOON, finished
 

@@ -6,12 +6,12 @@ from datetime import timedelta
 
 from msgspec.structs import replace
 
-from agentd.worker.active_call import ActiveCall
-from agentd.worker.replies import replies_of
+from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.commit.replies import replies_of
 from flowctl.broker.replies import TIMES, read_reply, reply_message
 from flowctl.clock import boot_id
-from flowctl.model.commits import Finished
-from flowctl.model.timing import WorkerTimes
+from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.timing import WorkerTimes
 from tests.flows import message, route
 from tests.stores import NOON, finished
 

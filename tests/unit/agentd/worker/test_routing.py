@@ -3,13 +3,13 @@
 import msgspec
 import pytest
 
-from agentd.worker.routing import CallOutput, reject, settle, skip
+from agentd.worker.call.routing import CallOutput, reject, settle, skip
 from flowctl.broker.properties import MAX_BODY
-from flowctl.model.flow import PlugKind, Track
+from flowctl.model.calls.messages import Failure, Gather
+from flowctl.model.calls.plug_messages import ABSENT
 from flowctl.model.ids import child_call_id
-from flowctl.model.limits import Retry
-from flowctl.model.messages import Failure, Gather
-from flowctl.model.plug_messages import ABSENT
+from flowctl.model.networks.flow import PlugKind, Track
+from flowctl.model.networks.limits import Retry
 from flowctl.model.states import CallStatus
 from tests.flows import NOW, message, outcome, plug, route
 

@@ -10,15 +10,15 @@ from typing import Any
 
 import pytest
 
-from agentd.worker import executors
-from agentd.worker.active_call import ActiveCall
-from agentd.worker.batches import Commit
-from agentd.worker.ended_calls import COLLECT_SECONDS, MAX_COLLECTED, EndedCalls
-from agentd.worker.frames import Kind, pack
-from agentd.worker.prefetch import MeanDuration
-from agentd.worker.routing import CallEnd
-from flowctl.model.inputs import ARGUMENTS
-from flowctl.model.messages import Failure
+from agentd.execution.frames import Kind, pack
+from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.call.routing import CallEnd
+from agentd.worker.commit.batches import Commit
+from agentd.worker.executors import executors
+from agentd.worker.executors.ended_calls import COLLECT_SECONDS, MAX_COLLECTED, EndedCalls
+from agentd.worker.intake.prefetch import MeanDuration
+from flowctl.model.calls.inputs import ARGUMENTS
+from flowctl.model.calls.messages import Failure
 from tests import crews, first_release
 from tests.flows import NOW, item, plug, route
 from tests.stores import finished

@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
-from agentd.worker.active_call import DOUBTED_AFTER, ActiveCall
-from agentd.worker.batches import CommitterCallbacks
-from agentd.worker.committer import Committer
-from agentd.worker.start_counts import MAX_STARTS, start_event
+from agentd.worker.call.active_call import DOUBTED_AFTER, ActiveCall
+from agentd.worker.commit.batches import CommitterCallbacks
+from agentd.worker.commit.committer import Committer
+from agentd.worker.commit.start_counts import MAX_STARTS, start_event
 from flowctl.clock import SystemClock
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store

@@ -7,7 +7,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from agentd.worker.status_file import read_status
+from agentd.worker.call.status_file import read_status
 from agentd.worker.status_report import REPEAT, StatusReporter, WorkerSnapshot
 from flowctl.model.states import WorkerStatus
 

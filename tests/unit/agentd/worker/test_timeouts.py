@@ -1,8 +1,8 @@
 """A call that takes too long says what the usual cause is."""
 
-from agentd.worker.outcomes import timed_out
+from agentd.worker.executors.outcomes import timed_out
 from flowctl.clock import SystemClock
-from flowctl.model.flow import Source, SourceKind
+from flowctl.model.networks.flow import Source, SourceKind
 from tests.flows import item, route
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from agentd.worker.transcript import MAX_LOGGED, MAX_RECORDED, Transcript
+from agentd.worker.call.transcript import MAX_LOGGED, MAX_RECORDED, Transcript
 
 
 def test_lines_are_logged_when_they_are_complete() -> None:

@@ -2,20 +2,20 @@
 
 import msgspec
 
-from agentd.worker.cancellations import Cancellations
-from agentd.worker.identity import Identity
-from agentd.worker.routing import MAX_HOPS
-from agentd.worker.triage import Triage
+from agentd.execution.identity import Identity
+from agentd.worker.call.routing import MAX_HOPS
+from agentd.worker.intake.cancellations import Cancellations
+from agentd.worker.intake.triage import Triage
 from flowctl.broker.base import Broken
 from flowctl.broker.properties import from_properties, to_properties
 from flowctl.broker.replies import reply_message
 from flowctl.clock import SystemClock
-from flowctl.model.calls import Answer
-from flowctl.model.fleet import Deployment
+from flowctl.model.calls.calls import Answer
+from flowctl.model.calls.messages import Outgoing
+from flowctl.model.calls.plug_messages import ABSENT
+from flowctl.model.cluster.fleet import Deployment
+from flowctl.model.cluster.placement import Assignment
 from flowctl.model.ids import alone
-from flowctl.model.messages import Outgoing
-from flowctl.model.placement import Assignment
-from flowctl.model.plug_messages import ABSENT
 from flowctl.model.states import CallStatus, DeploymentStatus, Desired
 from tests.flows import NET, RECORD, delivery, item, plug, processor, route, socket
 

@@ -8,12 +8,12 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from agentd.worker.variables import executor_variables
-from flowctl import encryption
+from agentd.execution.variables import executor_variables
+from flowctl.config import encryption
 from flowctl.errors import Misconfigured, Refused
-from flowctl.model.placement import Assignment
-from flowctl.model.secret import Secret, SecretReference
-from flowctl.services import secret_keys
+from flowctl.model.cluster.placement import Assignment
+from flowctl.model.networks.secret import Secret, SecretReference
+from flowctl.services.access import secret_keys
 from tests.playbook import assigned
 
 PRIVATE = encryption.new_private_key()

@@ -4,7 +4,7 @@ import selectors
 from pathlib import Path
 
 from agentd.worker.wakeup import Wakeup
-from flowctl import wakeup
+from flowctl.process import wakeup
 from tests.inbox import PATIENCE
 
 

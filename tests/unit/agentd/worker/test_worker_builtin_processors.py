@@ -9,13 +9,13 @@ from typing import Any
 import msgspec
 import pytest
 
-from agentd.worker.builtin_processors import BuiltinProcessors, call_extras, overrides
-from agentd.worker.joins import arrival, complete, is_join
-from agentd.worker.routing import Route, settle
+from agentd.worker.call.builtin_processors import BuiltinProcessors, call_extras, overrides
+from agentd.worker.call.joins import arrival, complete, is_join
+from agentd.worker.call.routing import Route, settle
 from flowctl.clock import SystemClock
-from flowctl.model.flow import Argument, PlugKind, Socket
-from flowctl.model.joining import Slot
-from flowctl.model.nodes import Inline, InlineKind, ProcessorType
+from flowctl.model.calls.joining import Slot
+from flowctl.model.networks.flow import Argument, PlugKind, Socket
+from flowctl.model.networks.nodes import Inline, InlineKind, ProcessorType
 from tests.flows import NOW, item, message, outcome, plug, processor, route, socket
 
 BIG = plug("parse.rows", "big.take", route="big")

@@ -9,7 +9,7 @@ import pytest
 
 from flowctl.broker.rabbit.address import parameters_of, tls_files
 from flowctl.broker.rabbit.connection import read_loss
-from flowctl.broker.rabbit.management import RabbitAccounts
+from flowctl.broker.rabbit.management.management import RabbitAccounts
 from flowctl.errors import BrokerUnavailable, Misconfigured
 from tests.servers.authority import Authority
 from tests.web_server import reply, web_server

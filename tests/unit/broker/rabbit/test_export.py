@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from flowctl.broker.properties import to_properties
-from flowctl.broker.rabbit.codec import Delivered
+from flowctl.broker.rabbit.amqp.codec import Delivered
 from flowctl.broker.rabbit.export import with_delay
 from tests.inbox import message
 

@@ -11,7 +11,7 @@ from threading import Event, Thread, get_ident
 
 import pytest
 
-from flowctl.broker.rabbit.io_loop import MAX_CANCELLED, IOLoop
+from flowctl.broker.rabbit.amqp.io_loop import MAX_CANCELLED, IOLoop
 from tests.inbox import PATIENCE
 
 

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from flowctl.broker.rabbit.permissions import permissions_of
-from flowctl.model import naming
-from flowctl.model.access import Account, Right, Role
+from flowctl.broker.rabbit.management.permissions import permissions_of
+from flowctl.model.cluster.access import Account, Right, Role
 from flowctl.model.ids import new_id
+from flowctl.model.networks import naming
 
 OWN, OTHER = "shop.price.total", "orders.price.total"
 TRASH = f"{OWN}{naming.TRASH}{new_id()[-8:]}"

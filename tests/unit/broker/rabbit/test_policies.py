@@ -8,7 +8,7 @@ import pytest
 
 from flowctl.broker.base import QueueSpec
 from flowctl.broker.rabbit.arguments import queue_arguments
-from flowctl.broker.rabbit.policies import effects, policy_of
+from flowctl.broker.rabbit.management.policies import effects, policy_of
 
 
 def policy(name: str, definition: dict[str, Any], **fields: Any) -> dict[str, Any]:

@@ -8,7 +8,7 @@ from flowctl.broker.rabbit.batch import Batch
 from flowctl.broker.rabbit.broker import RabbitBroker
 from flowctl.broker.rabbit.publish import PendingMessage, encode_messages
 from flowctl.errors import BrokerUnavailable, PublishFailed
-from flowctl.model.messages import Outgoing
+from flowctl.model.calls.messages import Outgoing
 from tests.inbox import message, outgoing
 from tests.servers.ports import free_port
 

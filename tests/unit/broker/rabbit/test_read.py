@@ -3,10 +3,10 @@ from __future__ import annotations
 from typing import Any
 
 from flowctl.broker.base import Broken, Delivery
-from flowctl.broker.rabbit.codec import Delivered
+from flowctl.broker.rabbit.amqp.codec import Delivered
 from flowctl.broker.rabbit.publish import encode_messages
 from flowctl.broker.rabbit.read import parse_delivery, readable_message
-from flowctl.model.messages import Message, Outgoing
+from flowctl.model.calls.messages import Message, Outgoing
 from tests.inbox import message
 
 

@@ -7,7 +7,7 @@ from typing import Any
 from pika import BasicProperties
 
 from flowctl.broker.base import Delivery
-from flowctl.broker.rabbit.codec import Delivered
+from flowctl.broker.rabbit.amqp.codec import Delivered
 from flowctl.broker.rabbit.read import forwarded, parse_delivery, readable_message
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pika import frame, spec
 
-from flowctl.broker.rabbit.codec import Confirm, encode_settled
-from flowctl.broker.rabbit.wire import Stream
+from flowctl.broker.rabbit.amqp.codec import Confirm, encode_settled
+from flowctl.broker.rabbit.amqp.wire import Stream
 
 
 def test_settling_frames_are_those_of_pika() -> None:

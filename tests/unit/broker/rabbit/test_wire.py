@@ -11,9 +11,9 @@ from pika import BasicProperties, frame
 from pika.spec import Basic, Channel
 
 from flowctl.broker.properties import from_properties
-from flowctl.broker.rabbit.codec import SMALL, Delivered, Returned, frame_end
-from flowctl.broker.rabbit.fields import UNREADABLE
-from flowctl.broker.rabbit.wire import Stream
+from flowctl.broker.rabbit.amqp.codec import SMALL, Delivered, Returned, frame_end
+from flowctl.broker.rabbit.amqp.fields import UNREADABLE
+from flowctl.broker.rabbit.amqp.wire import Stream
 from flowctl.errors import Malformed
 
 OK = frame.Method(1, Channel.CloseOk()).marshal()

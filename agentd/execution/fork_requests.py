@@ -1,0 +1,36 @@
+"""What an agent sends to its preloaded process and to spare workers."""
+
+from __future__ import annotations
+
+import msgspec
+
+from flowctl.model.networks.flow import ProcessorSpec
+
+MAX_REQUEST = 65536
+READY = b"ready"
+"""What the preloaded process sends when it can fork workers."""
+PADDING = 4096
+"""Bytes of the argument that makes room for the arguments of workers."""
+
+
+class ForkRequest(msgspec.Struct, frozen=True):
+    """Fork a spare worker."""
+
+    agent: str
+    token: str
+    python: str
+    """The interpreter of its spare executor; empty for none."""
+
+
+class BeginRequest(msgspec.Struct, frozen=True):
+    """Serve the deployment of an assignment file, and write into a log."""
+
+    assignment: str
+    log: str
+
+
+def allows_spare(spec: ProcessorSpec) -> bool:
+    """Return whether the executors of a processor start without anything of it but its interpreter."""
+    return not (
+        spec.env or spec.run_as or spec.memory or spec.container.image or spec.resources.gpu
+    )

@@ -1,0 +1,232 @@
+"""Start and end executors: clean environment, pipes, no descendant left behind.
+
+An executor leads a separate session. Its descendants are found by session, by parent, or by a token
+in their environment, which also finds a daemon that left the session and lost its parent.
+"""
+
+from __future__ import annotations
+
+import os
+import secrets
+import signal
+import socket
+import subprocess
+import tempfile
+from collections.abc import Container, Iterable, Mapping
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from threading import Event
+from typing import NamedTuple
+
+from agentd.execution.os_user import OsUser
+
+PROGRAM = Path(__file__).resolve().parent.parent / "runtime" / "executor.py"
+START = (
+    "import sys; from importlib.machinery import SourceFileLoader; "
+    "del sys.argv[0]; __file__ = sys.argv[0]; sys.path[:] = filter(None, sys.path); "
+    "exec(SourceFileLoader('__main__', __file__).get_code('__main__'))"
+)
+"""Runs a program from its bytecode: Python itself compiles what it runs as a script at each start."""
+ALLOWED = frozenset({"PATH", "HOME", "LANG", "TZ", "TMPDIR", "USER", "LOGNAME", "SHELL"})
+"""Variables of the worker that user code may see, beside LC_*; they contain no credentials."""
+TOKEN_VARIABLE = "FLOWCTL_EXECUTOR"
+"""Variable of every executor and its descendants; the value begins with the token of the worker."""
+ROUNDS = 20
+"""Number of scans for descendants: a fork bomb grows while it is being killed."""
+
+
+_Pipe = tuple[int, int]
+"""The descriptors to read from and to write to."""
+
+
+class Launched(NamedTuple):
+    """A started executor and the worker's ends of its connections."""
+
+    process: subprocess.Popen[bytes]
+    link: socket.socket
+    """The socket for frames."""
+    stdout: int
+    """Output that libraries write to descriptor 1."""
+    stderr: int
+    """Output that libraries and faulthandler write to descriptor 2."""
+    token: str
+    """Set in the environment of all processes that the executor starts."""
+
+    @property
+    def pid(self) -> int:
+        """The process id."""
+        return self.process.pid
+
+    def end(self) -> None:
+        """Kill it with all processes it started."""
+        kill_group(self.process.pid, self.token)
+
+    def send_signal(self, number: int) -> None:
+        """Send a signal to the executor alone; its pid stays valid until `reap`."""
+        with suppress(OSError):
+            os.kill(self.process.pid, number)
+
+    def reap(self) -> int:
+        """Kill what is left, and return its exit status."""
+        self.end()
+        return self.process.wait()
+
+
+def spawn(
+    python: str,
+    *,
+    env: Mapping[str, str],
+    cwd: str | Path,
+    family: str = "",
+    permits: int = -1,
+    program: Path = PROGRAM,
+    user: OsUser | None = None,
+) -> Launched:
+    """Start an executor on the interpreter `python`, with the processor's variables `env`.
+
+    Its token begins with `family`, so that the agent can kill what a killed worker leaves. With
+    `permits` it takes one from that descriptor before each call. `user` is another user to run as.
+
+    Call it from a thread that lives as long as the worker: the kernel ends the executor together
+    with the thread that started it.
+
+    Raises:
+        OSError: the interpreter cannot be started.
+    """
+    token = family + secrets.token_hex(16)
+    (link, theirs), (out_read, out_write), (err_read, err_write) = open_connections()
+    passed = [theirs.fileno(), *([permits] if permits >= 0 else [])]
+    numbers = [str(theirs.fileno()), str(os.getpid()), *map(str, passed[1:])]
+    inherited = clean_environment(os.environ)
+    if user is not None:
+        for number in (out_write, err_write):
+            os.fchmod(number, 0o622)  # else its programs could not open /dev/stdout
+        inherited |= user.environment()
+    try:
+        process = subprocess.Popen(
+            [python, "-s", "-c", START, str(program), *numbers],
+            stdin=subprocess.DEVNULL,
+            stdout=out_write,
+            stderr=err_write,
+            pass_fds=passed,
+            start_new_session=True,
+            cwd=cwd or tempfile.gettempdir(),
+            env=inherited | dict(env) | {TOKEN_VARIABLE: token},
+            user=user.uid if user else None,
+            group=user.gid if user else None,
+            extra_groups=user.groups if user else None,
+        )
+    except BaseException:
+        link.close()
+        os.close(out_read)
+        os.close(err_read)
+        raise
+    finally:
+        theirs.close()
+        os.close(out_write)
+        os.close(err_write)
+    return Launched(process, link, out_read, err_read, token)
+
+
+def open_connections() -> tuple[tuple[socket.socket, socket.socket], _Pipe, _Pipe]:
+    """Return a socket pair for frames, a pipe for stdout, and one for stderr.
+
+    Raises:
+        OSError: there are too few descriptors; none of them stays open.
+    """
+    with ExitStack() as opened:
+        sockets = socket.socketpair()
+        for end in sockets:
+            opened.enter_context(end)
+        pipes = _open_pipe(opened), _open_pipe(opened)
+        opened.pop_all()
+        return sockets, *pipes
+
+
+def _open_pipe(opened: ExitStack) -> _Pipe:
+    pipe = os.pipe()
+    for end in pipe:
+        opened.callback(os.close, end)
+    return pipe
+
+
+def clean_environment(environ: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables that user code may inherit.
+
+    >>> clean_environment({"PATH": "/bin", "LC_ALL": "C", "FLOWCTL_STATE": "postgresql://me:secret@db"})
+    {'PATH': '/bin', 'LC_ALL': 'C'}
+    """
+    return {k: v for k, v in environ.items() if k in ALLOWED or k.startswith("LC_")}
+
+
+def kill_group(pid: int, token: str) -> bool:
+    """Kill an executor with its descendants; return whether none is left."""
+    death = Event()
+    for number in range(ROUNDS):
+        members = find_group(pid, token)
+        if not members:
+            return True
+        for member in members:
+            _kill(member)
+        death.wait(number / 1000)  # never set: the kernel needs a moment to end the processes
+    return not find_group(pid, token)
+
+
+def reap_orphans(executors: Container[int]) -> None:
+    """Reap ended processes left by executors: this process is their parent now."""
+    with suppress(ChildProcessError):
+        while found := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT):
+            if found.si_pid in executors:
+                return  # its exit status is read elsewhere; the remaining ones can wait
+            os.waitpid(found.si_pid, os.WNOHANG)
+
+
+def find_group(pid: int, token: str) -> set[int]:
+    """Return the living processes of the executor's session, its descendants and token bearers."""
+    table = {entry.pid: entry for entry in _processes()}
+    marked = {number for number in table if is_marked(number, token)}
+    leader = table.get(pid)
+    if leader is not None and pid not in marked and leader.parent != os.getpid():
+        return marked  # the pid was reused
+    members = marked | {p for p, entry in table.items() if pid in (p, entry.session, entry.group)}
+    while grown := {p for p, entry in table.items() if entry.parent in members} - members:
+        members |= grown
+    return members - {os.getpid()}
+
+
+class _Entry(NamedTuple):
+    pid: int
+    parent: int
+    group: int
+    session: int
+
+
+def _processes() -> Iterable[_Entry]:
+    """Read the process table, without zombies."""
+    for pid in map(int, filter(str.isdecimal, os.listdir("/proc"))):  # noqa: PTH208 - see `_read`
+        if text := _read(pid, "stat"):
+            state, parent, group, session = text.rpartition(b")")[2].split(maxsplit=4)[:4]
+            if state not in b"ZX":
+                yield _Entry(pid, int(parent), int(group), int(session))
+
+
+def _read(pid: int, name: str) -> bytes:
+    """Return a file of a process, or nothing; `pathlib` would double the time of a scan."""
+    try:
+        with open(f"/proc/{pid}/{name}", "rb", buffering=0) as file:  # noqa: PTH123
+            return file.readall()
+    except OSError:
+        return b""
+
+
+def is_marked(pid: int, token: str) -> bool:
+    """Return whether a process descends from this executor, or from one of this worker."""
+    environment = _read(pid, "environ")
+    return bool(token) and f"\0{TOKEN_VARIABLE}={token}".encode() in b"\0" + environment
+
+
+def _kill(pid: int) -> None:
+    try:
+        os.kill(pid, signal.SIGKILL)
+    except (ProcessLookupError, PermissionError):
+        return

@@ -1,0 +1,54 @@
+"""The environment variables of executors, with decrypted secrets."""
+
+from __future__ import annotations
+
+from functools import cache
+from pathlib import Path
+from typing import NamedTuple
+
+from flowctl.errors import Refused
+from flowctl.model.cluster.placement import Assignment
+from flowctl.model.networks.secret import SecretReference
+from flowctl.services.access.secret_keys import PrivateKeys
+
+_keys_in = cache(PrivateKeys)
+
+
+class ExecutorVariables(NamedTuple):
+    """The variables of an executor."""
+
+    values: dict[str, str]
+    secrets: tuple[str, ...]
+    """The values that are secret."""
+
+
+def executor_variables(assignment: Assignment, key_file: str) -> ExecutorVariables:
+    """Return the variables that the recipe declares.
+
+    Raises:
+        Refused: a secret has no value, or its key is not in `key_file`.
+        Misconfigured: `key_file` cannot be used.
+    """
+    _keys_in(Path(key_file))  # read now: the file may be missing when the first secret is used
+    values, secrets = {}, []
+    for variable, value in assignment.processor.spec.env.items():
+        if not isinstance(value, SecretReference):
+            values[variable] = value
+            continue
+        values[variable] = secret_value(assignment, value.secret, key_file)
+        secrets.append(values[variable])
+    return ExecutorVariables(values, tuple(secrets))
+
+
+def secret_value(assignment: Assignment, name: str, key_file: str) -> str:
+    """Return the value of a secret of the processor.
+
+    Raises:
+        Refused: it has no value, or its key is not in `key_file`.
+        Misconfigured: `key_file` cannot be used.
+    """
+    for secret in assignment.secrets:
+        if secret.name == name:
+            return _keys_in(Path(key_file)).decrypt(secret)
+    remedy = f"flowctl secret set {assignment.processor.network}/{name}"
+    raise Refused(f'secret "{name}" has no value', remedy=remedy)

@@ -1,0 +1,1 @@
+"""What this host has and offers: processes, memory and GPUs."""

@@ -1,0 +1,45 @@
+"""Hides GPUs from code that reserves none, while other code on its agent reserves some."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from msgspec import structs
+
+from agentd.execution.identity import Identity
+from agentd.host.gpu_assignments import offered
+from flowctl.model.cluster.placement import Assignment
+from flowctl.model.networks.reservations import NOTHING
+from flowctl.services.control import Control
+
+HIDDEN = {"CUDA_VISIBLE_DEVICES": "-1", "HIP_VISIBLE_DEVICES": "-1"}
+"""No GPU has this index. ROCR_VISIBLE_DEVICES is not among them: Ray does not start with it."""
+
+
+def hide_gpus(assignment: Assignment, control: Control, identity: Identity) -> Assignment:
+    """Return the assignment with the variables that hide the GPUs from its executors, if necessary.
+
+    A processor that sets such a variable selects its GPUs itself.
+    """
+    spec = assignment.processor.spec
+    if (
+        spec.resources.gpu
+        or any(name.endswith("_VISIBLE_DEVICES") for name in spec.env)
+        or not _are_reserved(control, identity)
+    ):
+        return assignment
+    hidden = structs.replace(spec, env=spec.env | HIDDEN)
+    return structs.replace(assignment, processor=structs.replace(assignment.processor, spec=hidden))
+
+
+def _are_reserved(control: Control, identity: Identity) -> bool:
+    """Return whether a deployment on this agent reserves GPUs, even if these are not detected yet."""
+    offer = offered(Path(identity.status).parent)
+    if not offer.gpus and not offer.is_detecting:
+        return False
+    fleet = control.store.fleet
+    needs = fleet.reservations()
+    return any(item.gpu for item in needs.values()) and any(
+        needs.get((item.network, item.processor), NOTHING).gpu
+        for item in fleet.deployments(agent=identity.agent)
+    )

@@ -1,0 +1,126 @@
+"""Commands from the machine to the daemon; executed in order and answered by inputs."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+from agentd.machine.inputs import BuiltEnvironment, Key, Version
+from flowctl.model.cluster.placement import Assignment
+from flowctl.model.cluster.reports import WorkerBeat
+from flowctl.model.states import AgentStatus, DeploymentStatus
+
+
+class BuildEnvironment(Struct, frozen=True):
+    """Build in another thread; answered by `Built` or `BuildFailure`."""
+
+    key: Key
+    version: Version
+    assignment: Assignment
+
+
+class StartWorker(Struct, frozen=True, kw_only=True):
+    """Start the worker of a deployment; answered by `Started` or `StartFailed`."""
+
+    key: Key
+    name: str
+    version: Version
+    environment: BuiltEnvironment
+    assignment: Assignment
+    restarts: int
+
+
+class DrainWorker(Struct, frozen=True):
+    """Tell the worker to finish its calls and exit; answered by `Exited`."""
+
+    key: Key
+
+
+class CutWorkerShort(Struct, frozen=True):
+    """Have the worker interrupt its calls and exit; answered by `Exited`."""
+
+    key: Key
+
+
+class KillWorker(Struct, frozen=True):
+    """Kill the worker; answered by `Exited`."""
+
+    key: Key
+
+
+class WatchQueues(Struct, frozen=True):
+    """Watch these queues of an idle deployment, and no others; answered by `MessageArrived`."""
+
+    key: Key
+    queues: frozenset[str]
+
+
+class RecordIdle(Struct, frozen=True):
+    """Record on disk that a deployment is idle, so that a restarted agent starts no worker for it."""
+
+    key: Key
+    worker: str
+    """The name of its last worker."""
+    served: str
+    """What that worker served; empty if the deployment is not idle any more."""
+
+
+class ReportDeployment(Struct, frozen=True):
+    """Write the status of a deployment to the state database."""
+
+    key: Key
+    status: DeploymentStatus
+    reason: str = ""
+    failed_version: int = -1
+
+
+class FinishDeployment(Struct, frozen=True):
+    """Delete a deployment that was to be removed and has no process left."""
+
+    key: Key
+
+
+class ReportAgent(Struct, frozen=True):
+    """Write a heartbeat of this agent."""
+
+    status: AgentStatus
+    sentence: str
+
+
+class ReportWorker(Struct, frozen=True):
+    """Write the status of a worker."""
+
+    beat: WorkerBeat
+    pids: tuple[int, ...]
+    """Processes whose CPU and memory count as the worker's."""
+    measure: bool
+    """Whether to measure again or to repeat the last measurement."""
+
+
+class DeleteWorker(Struct, frozen=True):
+    """Delete the record of a worker that ended."""
+
+    name: str
+
+
+class Exit(Struct, frozen=True):
+    """Exit this process."""
+
+    all_stopped: bool
+    """Whether all workers were stopped, so that no worker expects this agent to return."""
+
+
+Command = (
+    BuildEnvironment
+    | StartWorker
+    | DrainWorker
+    | CutWorkerShort
+    | KillWorker
+    | WatchQueues
+    | RecordIdle
+    | ReportDeployment
+    | FinishDeployment
+    | ReportAgent
+    | ReportWorker
+    | DeleteWorker
+    | Exit
+)

@@ -1,0 +1,414 @@
+"""The state of one deployment on this host, and the next commands for it. Pure.
+
+A deployment has at most one worker: a new one is started only after the process of the old one has
+ended. `decide` compares the desired with the observed state each time, so a missed event is made up
+for at the next one; it records what it has ordered, so that it orders it once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from math import inf
+
+from agentd.machine.daemon_actions import (
+    BuildEnvironment,
+    Command,
+    CutWorkerShort,
+    DeleteWorker,
+    DrainWorker,
+    FinishDeployment,
+    KillWorker,
+    StartWorker,
+)
+from agentd.machine.exit_reasons import describe_exit, truncate
+from agentd.machine.inputs import BuiltEnvironment, Key, Version, WorkerReport
+from flowctl.model.cluster.placement import Assignment
+from flowctl.model.states import HALTED, DeploymentStatus, Desired
+from flowctl.planning.backoff import retry_delay
+
+KILLED_BY_USER = "was killed by a user"
+"""Not a failure of the worker: the next one starts at once and it does not count as a crash."""
+
+
+@dataclass(frozen=True, slots=True)
+class Timeouts:
+    """Time limits in seconds, and the limits of a crash loop."""
+
+    cut_short: float = 10.0
+    """Time to exit after its calls were interrupted, before it is killed."""
+    silence: float = 20.0
+    """Time without a status update after which a worker counts as hung."""
+    startup: float = 60.0
+    """The same for a new worker that has not reported yet."""
+    backoff: float = 0.5
+    max_backoff: float = 300.0
+    stable_after: float = 600.0
+    """Uptime after which earlier failures are forgotten."""
+    loop_exits: int = 5
+    loop_window: float = 300.0
+
+
+@dataclass(slots=True)
+class WorkerProcess:
+    """The worker process of a deployment."""
+
+    name: str
+    version: Version
+    since: float
+    commit: str = ""
+    pid: int = 0
+    """0 until it has started."""
+    report: WorkerReport | None = None
+    silence: float = 0.0
+    """Seconds without a status update, counting only time in which this agent ran."""
+    is_draining: bool = False
+    """Whether it was requested to end after its running calls."""
+    kill_at: float = inf
+    """Set when its calls were interrupted."""
+    killed: str = ""
+    """Why it was killed; empty if it was not."""
+    environment: BuiltEnvironment | None = None
+    """The environment that it was started with."""
+    is_foreign: bool = False
+    """Whether it was started for a deleted processor of the same name."""
+
+
+@dataclass(slots=True)
+class DeploymentState:
+    """The desired and observed state of a deployment."""
+
+    key: Key
+    wanted: Assignment | None = None
+    """None until it was read from the database."""
+    removed: bool = False
+    """The database no longer assigns it to this agent."""
+    worker: WorkerProcess | None = None
+    environment: BuiltEnvironment | None = None
+    environment_version: Version | None = None
+    building: Version | None = None
+    retry_at: float = 0.0
+    failures: int = 0
+    exits: list[float] = field(default_factory=list)
+    crash_loop: bool = False
+    error: str = ""
+    """Why it cannot serve (build failed, crash loop); kept during further attempts."""
+    note: str = ""
+    """The last failure that is retried automatically."""
+    restarts: int = 0
+    reached_concurrency: int = 0
+    """The concurrency that its worker has reached once."""
+    recorded_worker: str = ""
+    """Name of the worker that may be recorded in the database."""
+    idle: str = ""
+    """What its last worker served, if that ended because it had no calls: see `idle_deployments`."""
+    recorded_idle: str = ""
+    watched: frozenset[str] = frozenset()
+    waking_until: float = 0.0
+    finished: bool = False
+    reported: tuple[DeploymentStatus, str, int] | None = None
+    beat_at: float = 0.0
+    reported_work: tuple[int, ...] = ()
+
+    @property
+    def work(self) -> tuple[int, ...]:
+        """Values whose change is reported with the next heartbeat: counters of its worker."""
+        if self.idle and self.wanted:
+            return self.wanted.deployment.cpus, self.requested is Desired.PAUSED
+        report = self.worker.report if self.worker else None
+        return (report.busy, report.calls, report.failed) if report else ()
+
+    @property
+    def version(self) -> Version | None:
+        """The desired version."""
+        if self.wanted is None:
+            return None
+        return Version(self.wanted.processor.generation, self.wanted.processor.restarts)
+
+    @property
+    def running_version(self) -> Version | None:
+        """The version that its worker process runs; None without a process."""
+        return self.worker.version if self.worker and self.worker.pid else None
+
+    @property
+    def is_launching(self) -> bool:
+        """Whether its worker process has not reported yet."""
+        return self.worker is not None and self.worker.report is None
+
+    @property
+    def requested(self) -> Desired:
+        """The requested status, combined from the deployment and its processor."""
+        if self.wanted is None:
+            return Desired.RUNNING
+        processor = self.wanted.processor
+        if self.wanted.deployment.requested_status in HALTED:
+            return self.wanted.deployment.requested_status
+        if processor.requested_status in HALTED or not processor.spec.enabled:
+            return Desired.STOPPED
+        return self.wanted.deployment.requested_status
+
+    @property
+    def must_stop(self) -> bool:
+        """Whether it must have no process."""
+        return self.removed or self.requested in HALTED
+
+    @property
+    def outdated(self) -> bool:
+        """Whether its worker runs another than the desired version."""
+        return self.worker is not None and self.version not in (None, self.worker.version)
+
+
+def worker_name(agent: str, wanted: Assignment) -> str:
+    """Return the name of the worker of a deployment, unique on this host."""
+    deployment, processor = wanted.deployment.name, wanted.processor.name
+    number = deployment.removeprefix(f"{processor}.deploy")
+    ending = number if number.isdecimal() else deployment
+    return f"{agent}.{wanted.deployment.network}.{processor}.worker.{ending}"
+
+
+def decide(
+    state: DeploymentState,
+    agent: str,
+    now: float,
+    limits: Timeouts,
+    *,
+    ending: bool,
+    may_start: bool = True,
+    is_forced: bool = False,
+) -> list[Command]:
+    """Return the commands that this deployment needs now, and record that they were issued.
+
+    `is_forced`: the agent ends without waiting for running calls.
+    """
+    if state.worker is None:
+        return list(_start_missing(state, agent, now, ending=ending, may_start=may_start))
+    if state.worker.pid == 0 or state.worker.killed:
+        return []
+    if state.worker.kill_at < inf:
+        is_late = now >= state.worker.kill_at
+        return [_kill(state, state.worker, "did not end in time")] if is_late else []
+    if is_forced or _is_forced_by_user(state, state.worker, ending):
+        state.worker.is_draining, state.worker.kill_at = True, now + limits.cut_short
+        return [CutWorkerShort(state.key)]
+    return list(_supervise(state, state.worker, now, limits, ending=ending))
+
+
+def _is_forced_by_user(state: DeploymentState, worker: WorkerProcess, ending: bool) -> bool:
+    """Return whether a user wants to kill a worker that is to end anyway: its calls may clean up."""
+    if state.wanted is None or state.wanted.doomed != worker.pid:
+        return False
+    is_restarted = worker.version.restarts != state.wanted.processor.restarts
+    return worker.is_draining or state.must_stop or ending or is_restarted
+
+
+def _start_missing(
+    state: DeploymentState, agent: str, now: float, *, ending: bool, may_start: bool
+) -> Iterator[Command]:
+    """Yield the commands for a deployment without a worker."""
+    if state.must_stop or ending:
+        yield from _clean_up(state)
+    elif state.wanted and state.version and not state.building and now >= state.retry_at:
+        is_built = state.environment_version == state.version
+        if state.environment is None or not is_built or not _fits(state.environment, state.wanted):
+            yield _build(state, state.wanted, state.version)
+        elif may_start and not state.idle:
+            yield _start(state, agent, state.wanted, state.environment, now)
+
+
+def _clean_up(state: DeploymentState) -> Iterator[Command]:
+    if state.recorded_worker:
+        yield DeleteWorker(state.recorded_worker)
+        state.recorded_worker = ""
+    if state.requested is Desired.REMOVED and not state.removed and not state.finished:
+        state.finished = True
+        yield FinishDeployment(state.key)
+
+
+def _build(state: DeploymentState, wanted: Assignment, version: Version) -> Command:
+    state.building = version
+    return BuildEnvironment(state.key, version, wanted)
+
+
+def _start(
+    state: DeploymentState,
+    agent: str,
+    wanted: Assignment,
+    environment: BuiltEnvironment,
+    now: float,
+) -> Command:
+    name, version = worker_name(agent, wanted), state.version
+    assert version is not None
+    state.worker = WorkerProcess(
+        name, version, since=now, commit=environment.commit, environment=environment
+    )
+    state.recorded_worker = name
+    return StartWorker(
+        key=state.key,
+        name=name,
+        version=version,
+        environment=environment,
+        assignment=wanted,
+        restarts=state.restarts,
+    )
+
+
+def _supervise(
+    state: DeploymentState, worker: WorkerProcess, now: float, limits: Timeouts, *, ending: bool
+) -> Iterator[Command]:
+    """Yield the commands for a deployment with a running worker."""
+    timeouts = limits.silence if worker.report else limits.startup
+    if state.wanted and state.wanted.doomed == worker.pid:
+        yield _kill(state, worker, KILLED_BY_USER)
+    elif worker.silence >= timeouts:
+        yield _kill(state, worker, f"did not update its status for {timeouts:.0f} s")
+    elif worker.is_draining:
+        pass  # its calls may take any time
+    elif (
+        state.must_stop
+        or ending
+        or worker.is_foreign
+        or _ignores_container(state, worker)
+        or _lost_container(state, worker)
+        or (_is_built(state) and not _can_stay(state, worker))
+    ):
+        worker.is_draining = True
+        yield DrainWorker(state.key)
+    elif _is_built(state):
+        pass  # the worker has not read the new version yet
+    elif state.outdated and not state.building and now >= state.retry_at:
+        assert state.wanted is not None
+        assert state.version is not None
+        yield _build(state, state.wanted, state.version)
+
+
+def _is_built(state: DeploymentState) -> bool:
+    """Return whether the environment of a new version is ready."""
+    return state.outdated and state.environment_version == state.version
+
+
+def _ignores_container(state: DeploymentState, worker: WorkerProcess) -> bool:
+    """Return whether a worker of an earlier release would run the code outside of its container."""
+    is_contained = state.wanted is not None and bool(state.wanted.processor.spec.container.image)
+    return is_contained and worker.report is not None and not worker.report.runs_containers
+
+
+def _lost_container(state: DeploymentState, worker: WorkerProcess) -> bool:
+    """Return whether a client of an earlier release removed `container` without a new version."""
+    if state.wanted is None or state.outdated or worker.environment is None:
+        return False
+    return not _fits(worker.environment, state.wanted)
+
+
+def _fits(environment: BuiltEnvironment, wanted: Assignment) -> bool:
+    """Return whether an environment has an image exactly if the processor has one."""
+    return bool(environment.image) == bool(wanted.processor.spec.container.image)
+
+
+def _can_stay(state: DeploymentState, worker: WorkerProcess) -> bool:
+    """Return whether the new version only needs new executors, which the worker starts itself."""
+    report, version, environment = worker.report, state.version, state.environment
+    if report is None or report.executor_generation < 0 or version is None:
+        return False  # an older release, or too early to know
+    if worker.environment is None or environment is None:
+        return False
+    if state.wanted and state.wanted.processor.spec.resources.gpu and not report.assigns_gpus:
+        return False
+    is_restart = worker.version.restarts != version.restarts
+    if is_restart or not worker.environment.is_same_for_worker(environment):
+        return False
+    if report.executor_generation == version.generation:
+        worker.version, state.reached_concurrency = version, 0
+        return True
+    return report.generation < version.generation
+
+
+def _kill(state: DeploymentState, worker: WorkerProcess, why: str) -> Command:
+    worker.killed = why
+    return KillWorker(state.key)
+
+
+def set_assignment(state: DeploymentState, wanted: Assignment) -> None:
+    """Record the desired state; a new version is tried at once, whatever failed before."""
+    before, old = state.version, state.wanted
+    if old and old.processor.id != wanted.processor.id:
+        # A network was deleted and created again before this agent read that it was gone.
+        state.environment = state.environment_version = None
+        if state.worker:
+            state.worker.is_foreign = True
+    state.wanted, state.removed, state.finished = wanted, False, False
+    recorded = wanted.deployment
+    state.reported = (recorded.status, recorded.reason, recorded.failed_version)
+    if before not in (None, state.version):
+        reset_failures(state)
+
+
+def reset_failures(state: DeploymentState) -> None:
+    """Forget all failures."""
+    state.exits.clear()
+    state.failures, state.retry_at = 0, 0.0
+    state.crash_loop, state.error, state.note = False, "", ""
+
+
+def update_worker(
+    state: DeploymentState,
+    report: WorkerReport | None,
+    passed: float,
+    now: float,
+    stable_after: float,
+) -> bool:
+    """Record a status file; return whether anything but its time changed."""
+    worker = state.worker
+    if worker is None or worker.pid == 0:
+        return False
+    before, worker.silence = worker.report, worker.silence + passed
+    # The last report of an idle worker changes nothing: its deployment stays available.
+    if report is None or report.is_idle or report.pid != worker.pid or report == before:
+        return False
+    worker.report, worker.silence = report, 0.0
+    if state.wanted and report.executors == state.wanted.deployment.cpus:
+        state.reached_concurrency = report.executors
+    if now - worker.since >= stable_after and not state.outdated:
+        reset_failures(state)
+    return before is None or report.is_news_after(before)
+
+
+def record_exit(
+    state: DeploymentState,
+    code: int | None,
+    tail: str,
+    now: float,
+    limits: Timeouts,
+    jitter: Callable[[], float],
+) -> None:
+    """Record that the worker process has ended, and when to start it again."""
+    worker, state.worker, state.reached_concurrency = state.worker, None, 0
+    if worker is None or worker.is_draining or state.must_stop:
+        return
+    if worker.killed == KILLED_BY_USER:
+        state.restarts += 1
+        state.note = f"worker {worker.killed}"
+        return
+    if now - worker.since >= limits.stable_after:
+        reset_failures(state)
+    state.restarts += 1
+    state.exits = [at for at in state.exits if now - at < limits.loop_window] + [now]
+    ending = f"worker {worker.killed}" if worker.killed else describe_exit(code)
+    state.crash_loop = state.crash_loop or len(state.exits) >= limits.loop_exits
+    if state.crash_loop:
+        state.retry_at = now + limits.max_backoff
+        minutes = round(limits.loop_window / 60)
+        state.error = truncate(
+            f"crash loop: {limits.loop_exits} exits in {minutes} minutes; {ending}", tail
+        )
+    else:
+        state.note = truncate(ending, tail)
+        delay_retry(state, now, limits, jitter)
+
+
+def delay_retry(
+    state: DeploymentState, now: float, limits: Timeouts, jitter: Callable[[], float]
+) -> None:
+    """Delay the next attempt: exponential backoff with full jitter, capped."""
+    state.failures += 1
+    longest = retry_delay(limits.backoff, limits.max_backoff, state.failures, 0.0)
+    state.retry_at = now + longest * jitter()

@@ -1,0 +1,97 @@
+"""The status of a deployment that the agent reports, derived from its state. Pure."""
+
+from __future__ import annotations
+
+from agentd.machine.deployment_state import DeploymentState, WorkerProcess
+from agentd.machine.exit_reasons import MAX_REASON, truncate
+from agentd.machine.inputs import WorkerReport
+from flowctl.model.states import DeploymentStatus, Desired, WorkerStatus
+from flowctl.text.formatting import plural
+
+IDLE = "idle, starts with the first message"
+
+
+def describe(state: DeploymentState, *, ending: bool) -> tuple[DeploymentStatus, str]:
+    """Return the status of the deployment and its reason."""
+    if state.worker is None or state.worker.pid == 0:
+        return _describe_without_worker(state, ending=ending)
+    if state.must_stop or ending:
+        return DeploymentStatus.STOPPING, _waiting_for(state.worker)
+    if state.worker.is_foreign:
+        return DeploymentStatus.STARTING, _waiting_for(state.worker)
+    if state.outdated:
+        return _describe_outdated(state, state.worker)
+    return _worker_beat(state, state.worker)
+
+
+def _describe_without_worker(
+    state: DeploymentState, *, ending: bool
+) -> tuple[DeploymentStatus, str]:
+    if state.must_stop:
+        return DeploymentStatus.STOPPED, ""
+    if ending:
+        return DeploymentStatus.STOPPED, "its agent was stopped"
+    if state.error:
+        return DeploymentStatus.ERROR, state.error
+    if state.idle:
+        is_paused = state.requested is Desired.PAUSED
+        return (DeploymentStatus.PAUSED, "") if is_paused else (DeploymentStatus.RUNNING, IDLE)
+    if state.building:
+        return DeploymentStatus.BUILDING, ""
+    return DeploymentStatus.STARTING, state.note
+
+
+def _describe_outdated(
+    state: DeploymentState, worker: WorkerProcess
+) -> tuple[DeploymentStatus, str]:
+    if state.error:
+        return DeploymentStatus.ERROR, truncate("the previous version keeps running", state.error)
+    reason = "its next version is being built" if state.building else _waiting_for(worker)
+    return DeploymentStatus.UPDATING, reason
+
+
+def _waiting_for(worker: WorkerProcess) -> str:
+    """Return what delays the end of a worker, or an empty text."""
+    busy = worker.report.busy if worker.is_draining and worker.report else 0
+    return f"waits for {plural(busy, 'running call')}" if busy else ""
+
+
+def _worker_beat(state: DeploymentState, worker: WorkerProcess) -> tuple[DeploymentStatus, str]:
+    status = worker.report.status if worker.report else WorkerStatus.STARTING
+    reason = worker.report.reason if worker.report else ""
+    note = (
+        state.environment.note
+        if state.environment and state.environment_version == worker.version
+        else ""
+    )
+    reason = "\n".join(filter(None, (reason, note)))[:MAX_REASON]
+    match status:
+        case WorkerStatus.STARTING if state.reached_concurrency:
+            # Its executors are being restarted: it served before and will serve again in a moment.
+            return DeploymentStatus.RUNNING, reason
+        case WorkerStatus.STARTING if state.error:
+            return DeploymentStatus.ERROR, state.error
+        case WorkerStatus.STARTING:
+            return DeploymentStatus.STARTING, reason or state.note
+        case WorkerStatus.RUNNING if worker.report and _unsettled(state, worker.report):
+            return DeploymentStatus.UPDATING, reason
+        case WorkerStatus.FAILED:
+            return DeploymentStatus.ERROR, reason
+        case _:
+            return _STATUS_OF[status], reason
+
+
+_STATUS_OF = {
+    WorkerStatus.RUNNING: DeploymentStatus.RUNNING,
+    # Its executors run, and calls continue as soon as broker or database answer again.
+    WorkerStatus.UNREACHABLE: DeploymentStatus.RUNNING,
+    WorkerStatus.PAUSED: DeploymentStatus.PAUSED,
+    WorkerStatus.DRAINING: DeploymentStatus.STOPPING,
+    WorkerStatus.STOPPED: DeploymentStatus.STOPPING,
+}
+
+
+def _unsettled(state: DeploymentState, report: WorkerReport) -> bool:
+    """Return whether executors are being added or removed; replacing a crashed one does not count."""
+    cpus = state.wanted.deployment.cpus if state.wanted else report.executors
+    return cpus not in (report.executors, state.reached_concurrency)

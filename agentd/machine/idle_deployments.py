@@ -1,0 +1,127 @@
+"""Deployments without a worker, because nobody called them for a while. Pure.
+
+A worker ends when its processor had no calls for `idle_after`. The agent then watches its queues, and
+starts a worker for the first message.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+
+import msgspec
+
+from agentd.execution.fork_requests import allows_spare
+from agentd.machine.daemon_actions import Command, RecordIdle, WatchQueues
+from agentd.machine.deployment_state import DeploymentState, reset_failures
+from agentd.machine.deployment_status import IDLE
+from flowctl.model.cluster.placement import Assignment
+from flowctl.model.cluster.reports import WorkerBeat
+from flowctl.model.states import Desired, WorkerStatus
+
+WAKING = 0.5
+"""Seconds for which a worker that starts for a message is not reported: most run by then."""
+
+
+def served(wanted: Assignment) -> str:
+    """Return what a worker of this assignment has loaded and declared, as text to compare.
+
+    If it changes, a worker starts: only then do users learn whether the new code can be loaded.
+    """
+    processor = wanted.processor
+    sockets = sorted((socket.queue, *socket.spec.functions()) for socket in wanted.sockets)
+    plugs = sorted({plug.queue for plug in (*wanted.inbound, *wanted.outbound)})
+    parts = processor.id, processor.generation, processor.restarts, sockets, plugs
+    return msgspec.json.encode(parts).decode()
+
+
+def end_idle(state: DeploymentState) -> None:
+    """Record that the worker ended because it had no calls."""
+    worker, state.worker, state.reached_concurrency = state.worker, None, 0
+    reset_failures(state)
+    if state.wanted and worker and worker.version == state.version:
+        state.idle = served(state.wanted)
+
+
+def follow_idle(state: DeploymentState) -> Iterator[Command]:
+    """Yield what changes for an idle deployment, and for one that is idle no longer."""
+    if state.idle and not _may_be_idle(state):
+        state.idle = ""
+    if state.idle != state.recorded_idle and state.recorded_worker:
+        state.recorded_idle = state.idle
+        yield RecordIdle(state.key, state.recorded_worker, state.idle)
+    queues = _queues(state.wanted) if state.idle and state.wanted else frozenset[str]()
+    if queues != state.watched:
+        state.watched = queues
+        yield WatchQueues(state.key, queues)
+
+
+def rests(state: DeploymentState, now: float) -> bool:
+    """Return whether it is idle and ready for a message, so that time alone changes nothing."""
+    is_built = state.environment is not None and state.environment_version == state.version
+    is_pending = state.worker or state.building or state.error or now < state.retry_at
+    return bool(state.idle) and is_built and not is_pending
+
+
+def wake(state: DeploymentState, now: float) -> None:
+    """Record that a message waits for a deployment."""
+    if state.idle:
+        state.waking_until = now + WAKING
+    state.idle, state.watched = "", frozenset()
+
+
+def is_waking(state: DeploymentState, now: float) -> bool:
+    """Return whether its worker has just been started for a message, and there is nothing to report yet.
+
+    These writes, and the scheduler's reaction to them, would delay the call.
+    """
+    if now >= state.waking_until or state.worker is None or state.must_stop:
+        return False
+    return state.worker.report is None or state.worker.report.status is WorkerStatus.STARTING
+
+
+def spare_interpreter(states: Iterable[DeploymentState]) -> str | None:
+    """Return the interpreter that most idle deployments could use; None if no message would start any.
+
+    It is empty if all of them need executors that are started for them.
+    """
+    watched = [state for state in states if state.watched]
+    usable = Counter(
+        state.environment.python
+        for state in watched
+        if state.environment and state.wanted and allows_spare(state.wanted.processor.spec)
+    )
+    return max(usable, key=usable.__getitem__, default="") if watched else None
+
+
+def _may_be_idle(state: DeploymentState) -> bool:
+    if state.must_stop:
+        return False
+    if state.wanted is None:
+        return True  # not known before the first read of the assignments
+    return state.wanted.processor.spec.idle_after > 0 and state.idle == served(state.wanted)
+
+
+def _queues(wanted: Assignment) -> frozenset[str]:
+    """Return the queues whose messages need a worker now."""
+    if wanted.processor.closed or wanted.deployment.requested_status is not Desired.RUNNING:
+        return frozenset()
+    names = {socket.name for socket in wanted.sockets}
+    plugs = {plug.queue for plug in wanted.inbound if plug.spec.target in names}
+    return frozenset({socket.queue for socket in wanted.sockets} | plugs)
+
+
+def as_idle(beat: WorkerBeat, state: DeploymentState) -> WorkerBeat:
+    """Return the heartbeat of an idle deployment: it accepts as many calls as with its worker."""
+    if state.wanted is None or state.version is None or state.error:
+        return beat
+    is_paused = state.requested is Desired.PAUSED
+    return msgspec.structs.replace(
+        beat,
+        executors=state.wanted.deployment.cpus,
+        commit=state.environment.commit if state.environment else "",
+        reason="" if is_paused else IDLE,
+        status=WorkerStatus.PAUSED if is_paused else WorkerStatus.RUNNING,
+        generation=state.version.generation,
+        requested_restarts=state.version.restarts,
+    )

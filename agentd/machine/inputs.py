@@ -1,0 +1,225 @@
+"""Inputs of the machine: events with the values observed at that moment.
+
+The threads in `event_sources.py` and `state_sync.py` create them, the main thread passes them to
+the machine. They contain values only, so a test can replay any sequence.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from msgspec import Struct
+
+from flowctl.model.cluster.placement import Assignment
+from flowctl.model.states import Desired, WorkerStatus
+
+
+class Key(NamedTuple):
+    """Identifies a deployment; its name is unique within its network."""
+
+    network: str
+    deployment: str
+
+    def __str__(self) -> str:
+        return f"{self.network}/{self.deployment}"
+
+
+class Version(NamedTuple):
+    """The version of a deployment that a worker was started for; a change needs a new process."""
+
+    generation: int
+    restarts: int
+
+
+UNKNOWN_VERSION = Version(-1, -1)
+"""Version of a worker that must be replaced: it differs from all others."""
+
+
+class BuiltEnvironment(Struct, frozen=True, kw_only=True):
+    """A built environment, as a worker needs it."""
+
+    python: str
+    """The interpreter. For a container: that of the image, or the folder of the one to mount."""
+    paths: tuple[str, ...] = ()
+    commit: str = ""
+    """The git commit of the code and the digest of its container image, as far as it has them."""
+    key: str = ""
+    engine: str = ""
+    """Path of the program that runs containers; empty if the code runs without one."""
+    image: str = ""
+    """The id of the container image on this host."""
+    packages: str = ""
+    """Folder with the packages that were installed for the image."""
+    preload: str = ""
+    """The variable LD_PRELOAD of the image."""
+    note: str = ""
+    """A note for users, such as that the remote could not be reached."""
+
+    def is_same_for_worker(self, other: BuiltEnvironment) -> bool:
+        """Return whether a worker would run with the same interpreter and files."""
+        names = ("python", "paths", "commit", "engine", "image", "packages")
+        return all(getattr(self, name) == getattr(other, name) for name in names)
+
+
+class WorkerReport(Struct, frozen=True, kw_only=True):
+    """The status file of a worker."""
+
+    pid: int
+    status: WorkerStatus
+    executors: int = 0
+    """Number of serving executors."""
+    busy: int = 0
+    reason: str = ""
+    generation: int = 0
+    restarts: int = 0
+    calls: int = 0
+    """Number of calls that ended since the start."""
+    failed: int = 0
+    at: float = 0.0
+    """Seconds on the monotonic clock of this host; any change shows that the worker responds."""
+    executor_pids: tuple[int, ...] = ()
+    executor_generation: int = -1
+    """The generation that the executors serve; -1 from workers of older releases."""
+    assigns_gpus: bool = False
+    """Whether it restricts executors to their GPUs, which workers of older releases do not."""
+    runs_containers: bool = False
+    """Whether it starts executors in containers; workers of older releases run the code without one."""
+    is_idle: bool = False
+    """Whether it ends because it had no calls for a while."""
+
+    def is_news_after(self, before: WorkerReport) -> bool:
+        """Return whether a change must not wait for the next heartbeat, as the counters do.
+
+        The scheduler must know that a worker is busy before it chooses one to remove.
+        """
+        fields = ("status", "executors", "reason", "generation", "restarts")
+        is_changed = any(getattr(self, name) != getattr(before, name) for name in fields)
+        return is_changed or (self.busy > 0 and not before.busy)
+
+
+class Tick(Struct, frozen=True):
+    """A periodic tick, with the status files by name of the worker."""
+
+    reports: dict[str, WorkerReport] = {}
+    blind: bool = False
+    """The disk accepts no files, so an old status file does not mean that its worker hangs."""
+
+
+class AssignmentsRead(Struct, frozen=True):
+    """All deployments assigned to this agent were read from the state database."""
+
+    assignments: tuple[Assignment, ...]
+    requested: Desired = Desired.RUNNING
+
+
+class DatabaseUnavailable(Struct, frozen=True):
+    """The state database cannot be used; the next `AssignmentsRead` ends this."""
+
+    reason: str
+
+
+class Built(Struct, frozen=True):
+    """The environment for a version of a deployment was built."""
+
+    key: Key
+    version: Version
+    environment: BuiltEnvironment
+
+
+class BuildFailure(Struct, frozen=True):
+    """The environment for a version of a deployment could not be built."""
+
+    key: Key
+    version: Version
+    reason: str
+
+
+class BuildInputsChanged(Struct, frozen=True):
+    """Local files that a failed build had read have changed."""
+
+    key: Key
+    version: Version
+
+
+class Started(Struct, frozen=True):
+    """The worker of a deployment was started and registered."""
+
+    key: Key
+    pid: int
+
+
+class StartFailed(Struct, frozen=True):
+    """The worker of a deployment could not be started; there is no process."""
+
+    key: Key
+    reason: str
+
+
+class Adopted(Struct, frozen=True, kw_only=True):
+    """A worker started before this agent restarted still runs and is supervised again."""
+
+    key: Key
+    name: str
+    pid: int
+    version: Version
+    environment: BuiltEnvironment | None
+    restarts: int = 0
+
+
+class WorkerGone(Struct, frozen=True):
+    """A worker started before this agent restarted is registered but no longer runs."""
+
+    key: Key
+    name: str
+
+
+class Exited(Struct, frozen=True):
+    """The worker process of a deployment has ended."""
+
+    key: Key
+    code: int | None
+    """Exit code, negative signal number, or None if another process was its parent."""
+    tail: str = ""
+    """The last lines of its log."""
+    was_idle: bool = False
+    """Whether it ended because it had no calls for a while."""
+
+
+class IdleRecovered(Struct, frozen=True):
+    """A deployment was idle when this agent ended."""
+
+    key: Key
+    worker: str
+    """The name of its last worker."""
+    served: str
+    """What that worker served, as in `idle_deployments.served`."""
+
+
+class MessageArrived(Struct, frozen=True):
+    """A message waits in a queue of an idle deployment."""
+
+    key: Key
+
+
+class StopRequested(Struct, frozen=True):
+    """A signal asks this agent to exit; `workers` says whether its workers stop as well."""
+
+    workers: bool
+
+
+Input = (
+    Tick
+    | AssignmentsRead
+    | DatabaseUnavailable
+    | Built
+    | BuildFailure
+    | BuildInputsChanged
+    | Started
+    | StartFailed
+    | Adopted
+    | WorkerGone
+    | Exited
+    | IdleRecovered
+    | MessageArrived
+    | StopRequested
+)

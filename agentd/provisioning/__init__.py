@@ -1,0 +1,1 @@
+"""Fetching the code of processors, and the tools that build it."""

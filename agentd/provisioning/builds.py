@@ -1,0 +1,286 @@
+"""Run builds on disk: one builder at a time, in a staging folder, logged and with a timeout.
+
+An unfinished build is in `<name>.tmp-<pid>`; a rename publishes it. Builders of the same target
+wait for each other on a file lock. The kernel releases the lock when its holder dies, so the holder
+of the lock may delete what a dead builder left behind.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import resource
+import shutil
+import signal
+import subprocess
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from threading import Event, Timer
+
+from agentd.provisioning.build_errors import reason_in
+from agentd.system.files import sync_folder
+from flowctl.clock import Clock
+from flowctl.errors import BuildFailed
+
+WAIT_SECONDS = 1800.0
+"""Seconds that a builder waits for another builder of the same target."""
+SYNC_SECONDS = 600.0
+MAX_FILE_SIZE = 4 << 30
+"""Largest file that a build may write."""
+CHUNK = 64 << 10
+"""Longer lines are read in pieces."""
+MAX_LOG_SIZE = 1 << 20
+"""A longer log is truncated before the next build."""
+ERROR_LINES = 8
+"""Number of last lines repeated in an error."""
+ERROR_CHARACTERS = 8192
+"""Maximum characters of these lines."""
+MAX_OUTPUT = 64 << 20
+"""A program that prints more is killed: its output is kept in memory and on disk."""
+TOOLS = frozenset(
+    {"PATH", "HOME", "LANG", "TZ", "TMPDIR", "USER", "LOGNAME", "SHELL", "SSH_AUTH_SOCK"}
+)
+PREFIXES = ("LC_", "PIP_", "UV_", "XDG_", "GIT_SSL_", "SSL_CERT_", "CURL_CA_", "REQUESTS_CA_")
+PROXIES = frozenset({"http_proxy", "https_proxy", "all_proxy", "no_proxy"})
+
+
+class BuildLog:
+    """The log of the builds of one target; secrets are redacted."""
+
+    def __init__(self, path: Path, secrets: Sequence[str] = ()) -> None:
+        self.path = path
+        self._secrets = [secret for secret in secrets if secret]
+
+    def begin(self, title: str, clock: Clock) -> None:
+        """Start a section."""
+        self.path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+        if self.path.exists() and self.path.stat().st_size > MAX_LOG_SIZE:
+            self.path.unlink()
+        self.write(f"== {clock.now():%Y-%m-%d %H:%M:%S} UTC  {title}")
+
+    def hide(self, secrets: Sequence[str]) -> None:
+        """Redact further secrets."""
+        self._secrets += [secret for secret in secrets if secret]
+
+    def write(self, line: str) -> None:
+        """Add a line."""
+        with self.writer() as write:
+            write(line)
+
+    @contextmanager
+    def writer(self) -> Iterator[Callable[[str], None]]:
+        """Return a function that adds lines."""
+        with self.path.open("a", buffering=1, errors="backslashreplace") as file:
+            yield lambda line: print(self.redact(line.rstrip()), file=file)
+
+    def redact(self, text: str) -> str:
+        """Return text with the secrets removed."""
+        for secret in self._secrets:
+            text = text.replace(secret, "***")
+        return text
+
+    def fail(self, what: str, *, remedy: str = "") -> BuildFailed:
+        """Return an error with message `what` that refers to this log."""
+        return BuildFailed(self.redact(what), log=str(self.path), remedy=remedy)
+
+
+def run(
+    command: Sequence[str],
+    what: str,
+    *,
+    log: BuildLog,
+    timeout: float,
+    env: Mapping[str, str] | None = None,
+    shown: Sequence[str] = (),
+    is_logged: bool = True,
+    max_file_size: int = MAX_FILE_SIZE,
+) -> str:
+    """Run a program to its end and return its output; with `is_logged` also log the output.
+
+    Raises:
+        BuildFailed: it cannot be started, fails, or takes longer than `timeout` seconds.
+    """
+    log.write("$ " + " ".join(shown or command))
+    try:
+        process = subprocess.Popen(
+            command,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            cwd="/",
+            env=tool_environment() | dict(env or {}),
+            start_new_session=True,
+            text=True,
+            errors="backslashreplace",
+        )
+    except OSError as error:
+        absent = isinstance(error, FileNotFoundError)
+        why = "it is not installed on this host" if absent else error.strerror
+        raise log.fail(f"{what}: {command[0]} cannot be run: {why}") from error
+    _bound(process.pid, max_file_size)
+    return _follow(process, what, log, timeout, is_logged=is_logged)
+
+
+def tool_environment() -> dict[str, str]:
+    """Return the variables for git and installers: no credentials, since they run foreign code."""
+    return {
+        name: value
+        for name, value in os.environ.items()
+        if name in TOOLS or name.startswith(PREFIXES) or name.lower() in PROXIES
+    }
+
+
+@contextmanager
+def build_lock(target: Path, *, clock: Clock, wait: float = WAIT_SECONDS) -> Iterator[None]:
+    """Lock `target` against other builders and remove what a dead builder left.
+
+    Raises:
+        BuildFailed: another one held the lock all the time.
+    """
+    target.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+    number = os.open(_lock_of(target), os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    try:
+        _lock(number, target, clock, wait)
+        _remove_leftovers(target)
+        yield
+    finally:
+        os.close(number)
+
+
+def is_locked(target: Path) -> bool:
+    """Return whether a builder works on `target` now."""
+    try:
+        number = os.open(_lock_of(target), os.O_RDWR | os.O_CLOEXEC)
+    except FileNotFoundError:
+        return False
+    try:
+        fcntl.flock(number, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return True
+    finally:
+        os.close(number)
+    return False
+
+
+@contextmanager
+def staging_folder(target: Path) -> Iterator[Path]:
+    """Return a new folder to build in; on success it is renamed to `target`, else removed."""
+    work = target.with_name(f"{target.name}.tmp-{os.getpid()}")
+    work.mkdir(mode=0o700)
+    try:
+        yield work
+        _sync(work)
+        work.rename(target)
+    except BaseException:
+        shutil.rmtree(work, ignore_errors=True)
+        raise
+
+
+def build_once(target: Path, make: Callable[[Path], None], *, clock: Clock) -> None:
+    """Let `make` fill a new folder that becomes `target`, unless that exists."""
+    with build_lock(target, clock=clock):
+        if target.exists():
+            os.utime(target)  # so that it is not removed as unused while packages are installed
+        else:
+            with staging_folder(target) as work:
+                make(work)
+
+
+def unfinished_builds(folder: Path) -> Iterator[tuple[Path, Path]]:
+    """Yield the unfinished builds in a folder, each with its target."""
+    for work in sorted(folder.glob("*.tmp-*")):
+        yield work, work.with_name(work.name.rpartition(".tmp-")[0])
+
+
+def _follow(
+    process: subprocess.Popen[str], what: str, log: BuildLog, timeout: float, *, is_logged: bool
+) -> str:
+    late = Event()
+    timer = Timer(timeout, _stop, (process, late))
+    timer.start()
+    lines: list[str] = []
+    said = 0
+    try:
+        assert process.stdout is not None
+        with process.stdout as stream, log.writer() as write:
+            while line := stream.readline(CHUNK):
+                lines.append(line)
+                if is_logged:
+                    write("  " + line)
+                said += len(line)
+                if said > MAX_OUTPUT:
+                    raise log.fail(f"{what} printed more than {MAX_OUTPUT >> 20} MiB")
+        status = process.wait()
+    except BaseException:
+        _stop(process, late)
+        process.wait()
+        raise
+    finally:
+        timer.cancel()
+    if late.is_set():
+        raise log.fail(f"{what} took longer than {timeout:g} s")
+    if status:
+        raise log.fail(f"{what} failed: {_explain(lines, log) or f'exit status {status}'}")
+    return "".join(lines)
+
+
+def _explain(lines: list[str], log: BuildLog) -> str:
+    """Return the reason in one line, followed by the last lines of output."""
+    printed = [line.rstrip() for line in lines if line.strip()]
+    reason = log.redact(reason_in(printed))
+    end = log.redact("\n".join(printed[-ERROR_LINES:]))[-ERROR_CHARACTERS:]
+    return reason if end in ("", reason) else f"{reason}\n{end}"
+
+
+def _bound(pid: int, size: int) -> None:
+    hard = resource.getrlimit(resource.RLIMIT_FSIZE)[1]
+    most = size if hard == resource.RLIM_INFINITY else min(size, hard)
+    with suppress(ProcessLookupError):  # it has ended already
+        resource.prlimit(pid, resource.RLIMIT_FSIZE, (most, most))
+
+
+def _stop(process: subprocess.Popen[str], late: Event) -> None:
+    late.set()
+    with suppress(ProcessLookupError):
+        os.killpg(process.pid, signal.SIGKILL)
+
+
+def _lock_of(target: Path) -> Path:
+    return target.with_name(f".{target.name}.lock")
+
+
+def _lock(number: int, target: Path, clock: Clock, wait: float) -> None:
+    deadline = clock.monotonic() + wait
+    pause = Event()
+    while True:
+        try:
+            fcntl.flock(number, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            if clock.monotonic() >= deadline:
+                raise BuildFailed(
+                    f"another process has been building {target} for {wait:g} s",
+                    remedy=f"find the process that holds {_lock_of(target)}",
+                ) from None
+            pause.wait(0.05)
+        else:
+            return
+
+
+def _remove_leftovers(target: Path) -> None:
+    for work, meant in unfinished_builds(target.parent):
+        if meant == target:
+            shutil.rmtree(work, ignore_errors=True)
+
+
+def _sync(work: Path) -> None:
+    """Flush a build to disk before the rename that marks it as complete."""
+    sync_folder(work)
+    sync = shutil.which("sync")
+    if sync is None:
+        return
+    try:
+        command = [sync, "-f", str(work)]
+        subprocess.run(command, check=True, stdin=subprocess.DEVNULL, timeout=SYNC_SECONDS)
+    except subprocess.SubprocessError as error:
+        raise OSError(f"the build cannot be written to disk: {error}") from error

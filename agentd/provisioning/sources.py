@@ -1,0 +1,114 @@
+"""Get the code of a processor: a local folder or a commit of a git repository.
+
+A host has one bare mirror per repository; a commit is checked out once and shared.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from agentd.provisioning import mirrors
+from agentd.provisioning.allowed_sources import SourceRefused
+from agentd.provisioning.builds import BuildLog
+from agentd.provisioning.git_urls import check_ref, check_url
+from agentd.provisioning.submodules import check_out
+from flowctl.clock import Clock
+from flowctl.errors import BuildFailed
+from flowctl.model.networks.flow import Source, SourceKind
+from flowctl.recipe.syntax.requirements import relative_path, starting_in
+
+
+@dataclass(frozen=True, slots=True)
+class Code:
+    """The code of a processor on this host."""
+
+    identity: str
+    """Equal for equal code, different otherwise."""
+    paths: tuple[str, ...] = ()
+    """Folders that go on the import path."""
+    commit: str = ""
+    checkout: str = ""
+    """Folder of the commit in the cache."""
+    mirror: str = ""
+    """The folder of the repository in the cache."""
+    note: str = ""
+    """A note for users, such as that the remote could not be reached."""
+
+
+def fetch_code(
+    source: Source, *, cache: Path, log: BuildLog, clock: Clock, allowed: Sequence[str] = ()
+) -> Code:
+    """Fetch the code of `source` to this host; submodules must be in `allowed` if that is not empty.
+
+    Raises:
+        BuildFailed: it cannot be fetched.
+    """
+    if source.kind is SourceKind.GIT:
+        return _from_git(source, cache, log, clock, allowed)
+    if source.kind is SourceKind.CODE:
+        return Code(identity=f"code {source.code}")
+    if source.path:
+        _check_folder(Path(source.path), log)
+    if source.kind is SourceKind.COMMAND:
+        return Code(identity=f"command {source.path} {source.command!r}")
+    return Code(identity=f"path {source.path}", paths=(source.path,))
+
+
+def locate_packages(
+    lines: Sequence[str], code: Code, cache: Path, log: BuildLog
+) -> tuple[str, ...]:
+    """Return requirements with their relative paths in the checkout of the code.
+
+    Raises:
+        BuildFailed: the checkout has no such folder or file.
+    """
+    checkout = cache / "checkouts" / code.checkout
+    for path in filter(None, map(relative_path, lines)):
+        if not _inside(checkout, path, log).exists():
+            raise log.fail(f'requirements: the repository has no "{path}"')
+    return tuple(starting_in(str(checkout), line) for line in lines)
+
+
+def _from_git(
+    source: Source, cache: Path, log: BuildLog, clock: Clock, allowed: Sequence[str]
+) -> Code:
+    url, ref = check_url(source.url), check_ref(source.commit or source.ref)
+    opened = mirrors.open_mirror(url, cache=cache, log=log, clock=clock, allowed=allowed)
+    with opened as mirror:
+        commit, note = mirror.resolve(ref)
+        checkout = cache / "checkouts" / commit
+        mirror.check_out(commit, checkout, clock=clock)
+        has_submodules = bool(mirror.submodules(commit))
+    if has_submodules:
+        try:
+            checkout = check_out(url, commit, cache=cache, log=log, clock=clock, allowed=allowed)
+        except SourceRefused:
+            raise
+        except BuildFailed as error:
+            note = f"the repository is used without its submodules: {error}"
+            log.write(note)
+    root = _inside(checkout, source.path, log)
+    if not root.is_dir():
+        raise log.fail(f'the repository has no folder "{source.path}"')
+    identity = f"git {checkout.name} {source.path}"
+    return Code(identity, (str(root),), commit, checkout.name, mirror.folder.name, note)
+
+
+def _inside(checkout: Path, path: str, log: BuildLog) -> Path:
+    """Return a path of the checkout; it may not be outside of it."""
+    root = (checkout / path).resolve()
+    if not root.is_relative_to(checkout.resolve()):
+        raise log.fail(f'the path "{path}" is outside of the repository')
+    return root
+
+
+def _check_folder(folder: Path, log: BuildLog) -> None:
+    if not folder.is_absolute():
+        raise log.fail(f'the path "{folder}" is not absolute')
+    if not folder.is_dir():
+        raise log.fail(
+            f'this host has no folder "{folder}"',
+            remedy="use a git source, or a folder that exists on every host",
+        )

@@ -1,0 +1,76 @@
+"""Check out a commit with its submodules, each at its pinned commit, into one shared folder."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from hashlib import sha256
+from pathlib import Path
+
+from agentd.provisioning import mirrors
+from agentd.provisioning.allowed_sources import SourceRefused, check_address
+from agentd.provisioning.builds import BuildLog, build_once
+from agentd.provisioning.git_urls import passwords, submodule_url
+from flowctl.clock import Clock
+from flowctl.errors import BuildFailed
+
+MAX_SUBMODULES = 200
+"""Submodules of one commit, nested ones included."""
+
+
+def check_out(
+    url: str,
+    commit: str,
+    *,
+    cache: Path,
+    log: BuildLog,
+    clock: Clock,
+    allowed: Sequence[str] = (),
+) -> Path:
+    """Return the folder with the files of a commit and of all its submodules.
+
+    Raises:
+        SourceRefused: there are `allowed` sources, and a submodule is none of them.
+        BuildFailed: one of them cannot be fetched.
+    """
+    # Submodules are only checked when they are fetched.
+    limits = f"-{sha256(repr(allowed).encode()).hexdigest()[:8]}" if allowed else ""
+    folder = cache / "checkouts" / f"{commit}-submodules{limits}"
+    writer = _Writer(cache, log, clock, allowed)
+    build_once(folder, lambda work: writer.write(url, commit, work), clock=clock)
+    return folder
+
+
+class _Writer:
+    def __init__(self, cache: Path, log: BuildLog, clock: Clock, allowed: Sequence[str]) -> None:
+        self._cache, self._log, self._clock, self._allowed = cache, log, clock, allowed
+        self._count = 0
+
+    def write(self, url: str, commit: str, folder: Path) -> None:
+        """Write a commit of the repository at `url`, with its submodules, into an empty folder."""
+        opened = mirrors.open_mirror(
+            url, cache=self._cache, log=self._log, clock=self._clock, allowed=self._allowed
+        )
+        with opened as mirror:
+            mirror.resolve(commit)
+            mirror.write_tree(commit, folder)
+            found = mirror.submodules(commit)
+        for submodule in found:
+            self._log.write(f"submodule {submodule.path}: commit {submodule.commit}")
+            try:
+                self._write_below(submodule, url, folder)
+            except SourceRefused:
+                raise
+            except BuildFailed as error:
+                raise self._log.fail(f'submodule "{submodule.path}": {error}') from error
+
+    def _write_below(self, submodule: mirrors.Submodule, parent: str, folder: Path) -> None:
+        self._count += 1
+        if self._count > MAX_SUBMODULES:
+            raise self._log.fail(f"there are more than {MAX_SUBMODULES} submodules")
+        place = folder / submodule.path
+        if place.resolve() != folder.resolve() / submodule.path or not place.is_dir():
+            raise self._log.fail("its path is not a folder of the commit")
+        url = submodule_url(submodule.url, parent)
+        check_address(url, self._allowed)
+        self._log.hide(passwords(url))
+        self.write(url, submodule.commit, place)

@@ -1,0 +1,396 @@
+"""The worker processes of this agent and their files; executes commands and decides nothing.
+
+The files are in one private folder per agent: an assignment, a status file and a registry entry for
+each worker. A process whose last argument is a file in that folder is one of our workers.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import os
+import secrets
+import shutil
+import signal
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from urllib.parse import quote
+
+import msgspec
+
+from agentd.containers import engine
+from agentd.containers.leftovers import remove_in_background
+from agentd.execution import worker_timeouts
+from agentd.execution.identity import Identity as WorkerIdentity
+from agentd.execution.identity import read_identity
+from agentd.execution.os_user import remove_scratch
+from agentd.host import gpu_assignments, processes
+from agentd.host.processes import Identity
+from agentd.machine.daemon_actions import RecordIdle, StartWorker
+from agentd.machine.inputs import (
+    UNKNOWN_VERSION,
+    Adopted,
+    Exited,
+    IdleRecovered,
+    Key,
+    Started,
+    StartFailed,
+    WorkerGone,
+    WorkerReport,
+)
+from agentd.supervisor.preloaded_process import PreloadedProcess, SpareWorker, SpareWorkers
+from agentd.supervisor.worker_registry import RegistryEntry, WorkerRegistry
+from agentd.system import linux
+from agentd.system.files import write_atomically
+from agentd.worker.call.status_file import read_status
+from agentd.worker.shutdown import CUT_SIGNAL
+from flowctl.config.settings import Settings
+from flowctl.errors import Misconfigured
+from flowctl.failpoints import reach
+from flowctl.process import wakeup
+
+_log = logging.getLogger(__name__)
+_ROOT = Path(__file__).resolve().parents[2]
+_INHERITED = (
+    worker_timeouts.VARIABLES
+    | engine.VARIABLES
+    | {
+        *("PATH", "HOME", "LANG", "LANGUAGE", "TZ", "TMPDIR", "USER", "LOGNAME", "SHELL"),
+        "FLOWCTL_FAILPOINT",
+    }
+)
+_INHERITED_PREFIXES = ("LC_", "PYTHON", *engine.PREFIXES)
+MAX_LOG_SIZE = 8 << 20
+_LOG_KEPT = 1 << 20
+_TAIL = 2000
+_HEARTBEAT_TEXT = b"This agent runs: this file is rewritten every two seconds.\n" * 4
+
+
+@dataclass(frozen=True, slots=True)
+class Process:
+    """A running worker."""
+
+    name: str
+    key: Key
+    pidfd: int
+    token: str
+
+
+class WorkerProcesses:
+    """Starts, recovers, signals and reaps the workers of one agent."""
+
+    def __init__(
+        self,
+        settings: Settings,
+        agent: str,
+        *,
+        program: Sequence[str],
+        environ: Mapping[str, str],
+        preloaded: Sequence[str] = (),
+    ) -> None:
+        """Take the program of a worker, and that of a process that forks workers, if there is one."""
+        self.folder = settings.paths.run / f"agentd-{quote(agent, safe='')}"
+        self.folder.mkdir(parents=True, exist_ok=True, mode=0o700)
+        self._agent = agent
+        self._program = tuple(program)
+        self._environment = _inherited_environment(environ) | settings.environment()
+        self._settings = settings
+        self._heartbeat = self.folder.with_name(f"{self.folder.name}.alive")
+        self.wakeup_pipe = self.folder.with_name(f"{self.folder.name}.bell")
+        """Pipe that workers write to after updating their status file."""
+        self._logs = settings.paths.logs / "workers"
+        self._registry = WorkerRegistry(self.folder)
+        self._processes: dict[Key, Process] = {}
+        forking = PreloadedProcess(preloaded, self._environment)
+        self._spares = SpareWorkers(forking, agent) if preloaded else None
+
+    def recover(self) -> Iterator[Adopted | WorkerGone | IdleRecovered]:
+        """Yield the workers started before this agent restarted, and supervise those that run."""
+        running = {path: pid for pid, path in processes.scan(self.folder)}
+        for entry in self._registry.read():
+            pid = running.pop(self._path(entry.name, "json"), 0)
+            yield self._adopt(entry, entry.identity or _identify(pid, entry.token))
+        for path, pid in running.items():
+            if stray := self._recover_unregistered(path, pid):
+                yield self._adopt(stray, stray.identity)
+        for idle in self._registry.read_idle():
+            self._prepare(idle.key)
+            yield idle
+        self._remove_containers()
+        tokens = {process.token for process in self._processes.values()}
+        gpu_assignments.release_others(self.folder, tokens)
+
+    def _adopt(self, entry: RegistryEntry, identity: Identity | None) -> Adopted | WorkerGone:
+        pidfd = _open_pidfd(identity, entry.token)
+        if identity is None or pidfd is None:
+            self._clean_up(entry.name, entry.token)
+            return WorkerGone(entry.key, entry.name)
+        if entry.identity is None:
+            self._registry.write(msgspec.structs.replace(entry, identity=identity))
+        self._processes[entry.key] = Process(entry.name, entry.key, pidfd, entry.token)
+        version = entry.version
+        if processes.has_lost_tmp(entry.token):
+            _log.warning("worker %s is replaced: its temporary folder was removed", entry.name)
+            version = UNKNOWN_VERSION
+        return Adopted(
+            key=entry.key,
+            name=entry.name,
+            pid=identity.pid,
+            version=version,
+            environment=entry.environment,
+            restarts=entry.restarts,
+        )
+
+    def _recover_unregistered(self, path: Path, pid: int) -> RegistryEntry | None:
+        """Return an entry for a running worker of ours that has no registry entry."""
+        try:
+            said = read_identity(str(path))
+        except Misconfigured:
+            return None
+        identity = _identify(pid, said.token)
+        if identity is None:
+            return None
+        key = Key(said.network, said.deployment)
+        return RegistryEntry(
+            name=said.worker,
+            key=key,
+            token=said.token,
+            version=UNKNOWN_VERSION,
+            environment=None,
+            identity=identity,
+        )
+
+    def start(self, command: StartWorker) -> Started | StartFailed:
+        """Start a worker; it is registered before it begins, and with its pid as soon as that is known."""
+        if command.assignment.processor.spec.idle_after and not command.restarts:
+            self._prepare(command.key)  # hosts may have thousands of these
+        spare = self._spares.take(command) if self._spares else None
+        entry = RegistryEntry(
+            name=command.name,
+            key=command.key,
+            token=spare.token if spare else secrets.token_hex(16),
+            version=command.version,
+            environment=command.environment,
+            restarts=command.restarts,
+            identity=processes.identify(spare.pid) if spare else None,
+        )
+        try:
+            pid = self._spawn(command, entry, spare)
+            pidfd = linux.pidfd_open(pid)
+        except OSError as error:
+            if spare:
+                spare.dismiss()
+            self._clean_up(command.name, entry.token)
+            # It was forked: only our own children wait until we reap them.
+            if isinstance(error, ProcessLookupError | ConnectionError):
+                return StartFailed(command.key, "the worker ended while it started")
+            return StartFailed(command.key, f"the worker cannot be started: {error}")
+        self._processes[command.key] = Process(command.name, command.key, pidfd, entry.token)
+        if spare is None:
+            self._register_pid(entry, pid)
+        return Started(command.key, pid)
+
+    def _spawn(self, command: StartWorker, entry: RegistryEntry, spare: SpareWorker | None) -> int:
+        # A message may wait for a spare worker, and no process outlives a power cut.
+        self._registry.write(entry, is_durable=spare is None)
+        reach("agent.journaled")
+        path, log = self._write_assignment(command, entry.token), self._log_path(command.name)
+        if spare:
+            spare.begin(path, log)
+        program = [*self._program, entry.token, str(path)]
+        pid = spare.pid if spare else processes.spawn(program, self._environment, log)
+        reach("agent.spawned")
+        return pid
+
+    def _prepare(self, key: Key) -> None:
+        if self._spares:
+            self._spares.expect(key)
+
+    def keep_spare(self, python: str | None) -> None:
+        """Keep a worker ready for the next message: see `SpareWorkers.keep`."""
+        if self._spares:
+            self._spares.keep(python)
+
+    def _register_pid(self, entry: RegistryEntry, pid: int) -> None:
+        try:
+            self._registry.write(msgspec.structs.replace(entry, identity=processes.identify(pid)))
+        except OSError as error:
+            # The entry without a pid remains: a restarted agent finds the worker by its token.
+            _log.warning("cannot register the pid of worker %s: %s", entry.name, error)
+
+    def _write_assignment(self, command: StartWorker, token: str) -> Path:
+        path, status = self._path(command.name, "json"), self._path(command.name, "status")
+        status.unlink(missing_ok=True)
+        assignment = WorkerIdentity(
+            worker=command.name,
+            deployment=command.key.deployment,
+            network=command.key.network,
+            agent=self._agent,
+            python=command.environment.python,
+            paths=command.environment.paths,
+            status=str(status),
+            commit=command.environment.commit,
+            engine=command.environment.engine,
+            image=command.environment.image,
+            packages=command.environment.packages,
+            preload=command.environment.preload,
+            token=token,
+            secret_keys=str(self._settings.secret_keys),
+            allowed_sources=self._settings.allowed_sources,
+            allowed_users=self._settings.allowed_users,
+            cache=str(self._settings.paths.cache),
+            wakeup_pipe=str(self._path(command.name, "bell")),
+            watches_queues=True,
+        )
+        write_atomically(path, msgspec.json.encode(assignment), is_durable=False)
+        return path
+
+    def drain(self, key: Key) -> None:
+        """Tell a worker to finish its calls and exit."""
+        self._signal(key, signal.SIGTERM)
+
+    def cut_short(self, key: Key) -> None:
+        """Have a worker interrupt its calls and exit."""
+        self._signal(key, CUT_SIGNAL)
+
+    def kill(self, key: Key) -> None:
+        """Kill a worker."""
+        self._signal(key, signal.SIGKILL)
+
+    def _signal(self, key: Key, number: signal.Signals) -> None:
+        if process := self._processes.get(key):
+            processes.send(process.pidfd, number)
+
+    def reap(self, key: Key) -> Exited:
+        """Reap a worker that has ended and return how."""
+        process = self._processes.pop(key)
+        code = processes.reap(process.pidfd)
+        report = read_status(str(self._path(process.name, "status")))
+        self._clean_up(process.name, process.token)
+        self._remove_containers()
+        was_idle = report is not None and report.is_idle
+        return Exited(key, code, _read_tail(self._log_path(process.name)), was_idle)
+
+    def record_idle(self, command: RecordIdle) -> None:
+        """Record on disk whether a deployment is idle."""
+        try:
+            self._registry.write_idle(command)
+            if command.served:
+                self._prepare(command.key)
+        except OSError as error:
+            # After a restart, the agent starts its worker.
+            _log.warning("cannot record that %s is idle: %s", command.key, error)
+
+    def _clean_up(self, name: str, token: str) -> None:
+        """Remove the files of a worker that has ended, except its log."""
+        if left := processes.kill_family(token):
+            _log.warning("worker %s left %d processes, which were killed", name, left)
+        shutil.rmtree(self._path(name, "scratch"), ignore_errors=True)
+        remove_scratch(token)
+        gpu_assignments.release_worker(self.folder, token)
+        for ending in ("json", "status", "bell", "code"):
+            self._path(name, ending).unlink(missing_ok=True)
+        self._registry.delete(name)
+
+    def _remove_containers(self) -> None:
+        """Remove the containers of workers that have ended; call it only when all others are known."""
+        remove_in_background(
+            self._settings.paths.cache,
+            self.folder,
+            lambda: {process.token for process in list(self._processes.values())},
+        )
+
+    def notify_workers(self) -> None:
+        """Have all workers read their assignments now."""
+        for process in self._processes.values():
+            wakeup.notify(self._path(process.name, "bell"))
+
+    def pidfd(self, key: Key) -> int:
+        """Return a descriptor that becomes readable when this worker ends."""
+        return self._processes[key].pidfd
+
+    def read_reports(self) -> dict[str, WorkerReport]:
+        """Return the status files of the workers, by name."""
+        names = [process.name for process in self._processes.values()]
+        reports = {name: read_status(str(self._path(name, "status"))) for name in names}
+        return {name: report for name, report in reports.items() if report is not None}
+
+    def renew_heartbeat(self) -> bool:
+        """Rewrite the heartbeat file that workers check; return whether that succeeded."""
+        try:
+            # A new file, as workers write their status: a full disk refuses it, but not a touch.
+            write_atomically(self._heartbeat, _HEARTBEAT_TEXT, is_durable=False)
+        except OSError as error:
+            _log.warning("%s cannot be written: %s", self._heartbeat, error.strerror)
+            # Workers read only its time, and would exit as orphans.
+            with suppress(OSError):
+                os.utime(self._heartbeat)
+            return False
+        return True
+
+    def remove_heartbeat(self) -> None:
+        """Remove the heartbeat file: agent and workers have stopped on purpose."""
+        self._heartbeat.unlink(missing_ok=True)
+        self.wakeup_pipe.unlink(missing_ok=True)
+
+    def trim_logs(self) -> None:
+        """Truncate oversized logs, keeping their end in a separate file."""
+        for process in self._processes.values():
+            with contextlib.suppress(OSError):
+                _trim(self._log_path(process.name))
+
+    def _path(self, name: str, ending: str) -> Path:
+        return self.folder / f"{quote(name, safe='')}.{ending}"
+
+    def _log_path(self, name: str) -> Path:
+        return self._logs / f"{quote(name, safe='')}.log"
+
+
+def _inherited_environment(environ: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables for a worker, with the path of this program's packages."""
+    picked = {
+        name: value
+        for name, value in environ.items()
+        if name in _INHERITED or name.startswith(_INHERITED_PREFIXES)
+    }
+    places = [str(_ROOT), *filter(None, [picked.get("PYTHONPATH")])]
+    return picked | {"PYTHONPATH": os.pathsep.join(places)}
+
+
+def _identify(pid: int, token: str) -> Identity | None:
+    """Return the identity of the process with this pid if it has the token."""
+    identity = processes.identify(pid) if pid else None
+    return identity if identity and processes.has_token(pid, token) else None
+
+
+def _open_pidfd(identity: Identity | None, token: str) -> int | None:
+    """Return a pidfd of this process; None if it has ended or the pid was reused."""
+    if identity is None or identity.boot_id != processes.boot_id():
+        return None
+    pidfd = processes.open_pidfd(identity)
+    if pidfd is not None and processes.has_token(identity.pid, token) is False:
+        os.close(pidfd)
+        return None
+    return pidfd
+
+
+def _read_tail(path: Path) -> str:
+    try:
+        with path.open("rb") as file:
+            file.seek(max(0, path.stat().st_size - _TAIL))
+            return file.read().decode(errors="replace").strip()
+    except OSError:
+        return ""
+
+
+def _trim(path: Path) -> None:
+    """Copy and truncate: the worker keeps appending to the same file."""
+    size = path.stat().st_size
+    if size <= MAX_LOG_SIZE:
+        return
+    with path.open("rb+") as file:
+        file.seek(size - _LOG_KEPT)
+        path.with_suffix(".log.1").write_bytes(file.read())
+        file.truncate(0)

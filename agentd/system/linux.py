@@ -1,0 +1,54 @@
+"""System calls of Linux that not every build of Python has.
+
+Portable builds, such as those of conda and uv, are compiled for old systems and lack `os.pidfd_open`,
+`signal.pidfd_send_signal`, `os.P_PIDFD` and `os.memfd_create`, whatever the host can do.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+from contextlib import suppress
+from pathlib import Path
+
+P_PIDFD = 3
+"""The kind of ID with which `os.waitid` takes a pidfd."""
+_PIDFD_SEND_SIGNAL, _PIDFD_OPEN = 424, 434
+"""Numbers of system calls; the C library has functions for them only from glibc 2.36 on."""
+_MFD_CLOEXEC = 1
+_LIBC = ctypes.CDLL(None, use_errno=True)
+
+
+def children(pid: int) -> list[int]:
+    """Return the child processes of a process."""
+    found: list[int] = []
+    with suppress(OSError):
+        for thread in Path(f"/proc/{pid}/task").iterdir():
+            found += map(int, (thread / "children").read_bytes().split())
+    return found
+
+
+def pidfd_open(pid: int) -> int:
+    """Return a descriptor that refers to a process, and becomes readable when it ends."""
+    return _system_call(_PIDFD_OPEN, pid, 0)
+
+
+def pidfd_send_signal(pidfd: int, number: int) -> None:
+    """Send a signal to the process of a pidfd."""
+    _system_call(_PIDFD_SEND_SIGNAL, pidfd, number, 0, 0)
+
+
+def memfd_create(name: str) -> int:
+    """Return the descriptor of a new file in memory."""
+    return _check(_LIBC.memfd_create(os.fsencode(name), _MFD_CLOEXEC))
+
+
+def _system_call(*arguments: int) -> int:
+    return _check(_LIBC.syscall(*map(ctypes.c_long, arguments)))
+
+
+def _check(result: int) -> int:
+    if result < 0:
+        number = ctypes.get_errno()
+        raise OSError(number, os.strerror(number))
+    return result

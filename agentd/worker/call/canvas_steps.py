@@ -1,0 +1,171 @@
+"""What is committed for steps of a canvas, and for calls that start or end one. Pure.
+
+The result of a step goes only to its canvas, not over plugs. So does its failure, which is also
+stored as a dead letter from where it can be sent again, unless the canvas accepts failures as
+values. A rejection by a gate has no other destination there, so it is a failure.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from datetime import datetime
+from functools import lru_cache
+
+import msgspec
+from msgspec import structs
+
+from agentd.worker.call import routing
+from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.call.routing import CallEnd, CallOutput, Route
+from flowctl import decoding
+from flowctl.model.calls.canvas import (
+    BOUND,
+    COMPLETE,
+    FAILURE,
+    START,
+    Canvas,
+    Launch,
+    Node,
+    read_pointer,
+)
+from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.messages import Failure, Message
+from flowctl.model.networks.flow import Argument
+from flowctl.model.networks.naming import socket_queue
+from flowctl.model.networks.nodes import ProcessorType
+from flowctl.recipe.syntax.expression import read
+
+_JSON = "application/json"
+NOT_PASSED = Failure(type="rejected", message="the gate did not let it pass")
+
+
+def settle(
+    route: Route, message: Message, outcome: CallEnd, received_at: datetime, jitter: float
+) -> Finished:
+    """Return what is committed for a call that ended, whether it is part of a canvas or not."""
+    finished = _settled(route, message, outcome, received_at, jitter)
+    finished.traceparent = message.traceparent
+    return finished
+
+
+def _settled(
+    route: Route, message: Message, outcome: CallEnd, received_at: datetime, jitter: float
+) -> Finished:
+    if route.processor.spec.canvas and outcome.failure is None:
+        if route.socket.spec.name == START:
+            return _launched(route, message, outcome, received_at)
+        if message.content_type == FAILURE:
+            return _broken(route, message, received_at)
+    if not message.canvas:
+        return _keyed(routing.settle(route, message, outcome, received_at, jitter), message)
+    if route.processor.spec.type is ProcessorType.GATE and not (outcome.failure or outcome.routes):
+        outcome = structs.replace(outcome, failure=NOT_PASSED)
+    if outcome.scatter:
+        outcome = structs.replace(outcome, result=_list(outcome.outputs or []), content_type=_JSON)
+    finished = routing.settle(_alone(route), message, outcome, received_at, jitter)
+    return _step(finished, message)
+
+
+def reject(route: Route, message: Message, failure: Failure, at: datetime) -> Finished:
+    """Return what is committed for a delivery that is given up without running."""
+    if message.canvas:
+        finished = _step(routing.reject(_alone(route), message, failure, at), message)
+    else:
+        finished = _keyed(routing.reject(route, message, failure, at), message)
+    finished.traceparent = message.traceparent
+    return finished
+
+
+def _keyed(finished: Finished, message: Message) -> Finished:
+    """Record a call with a key whatever `track` says: repeats are recognised by it."""
+    if message.keyed and not finished.record:
+        finished.record, finished.result = True, None
+        finished.call = structs.replace(finished.call, output="", size=0)
+    return finished
+
+
+def _launched(route: Route, message: Message, outcome: CallEnd, received_at: datetime) -> Finished:
+    """Start the canvas that a processor is; its call waits for the end of the canvas."""
+    processor = route.processor.spec
+    canvas = Canvas(
+        id=message.id,
+        run_id=message.run_id,
+        network=route.network,
+        program=_tree(processor.canvas),
+        name=route.socket.name,
+        exit=socket_queue(route.network, processor.name, COMPLETE),
+        outer=message.canvas,
+        reply_to=message.reply_to,
+        gathers=message.gathers if outcome.gathers is None else outcome.gathers,
+        hops=message.hops,
+        traceparent=message.traceparent,
+        due=message.due,
+    )
+    call = routing.waiting(route, message, received_at=received_at)
+    return Finished(
+        call=structs.replace(call, started_at=outcome.started_at),
+        launch=Launch(canvas=canvas, body=outcome.result, content_type=outcome.content_type),
+    )
+
+
+@lru_cache(maxsize=16)
+def _tree(expression: str) -> Node:
+    return read(expression)
+
+
+def _broken(route: Route, message: Message, at: datetime) -> Finished:
+    """Fail as the canvas did: send over its error plugs; the dead letter is that of the step."""
+    failure = decoding.decode(message.body, Failure)
+    finished = reject(route, message, failure, at)
+    finished.outgoing = tuple(sent for sent in finished.outgoing if not sent.message.reason)
+    return finished
+
+
+def _alone(route: Route) -> Route:
+    return replace(route, outbound=()) if route.outbound else route
+
+
+def _step(finished: Finished, message: Message) -> Finished:
+    finished.pointer, finished.record = message.canvas, True
+    pointer = read_pointer(message.canvas)
+    if pointer and pointer.keep:
+        finished.outgoing = tuple(sent for sent in finished.outgoing if not sent.message.reason)
+    return finished
+
+
+def _list(outputs: Sequence[CallOutput]) -> bytes:
+    """Return the values of a generator as one list, since a step has one result."""
+    return b"[" + b",".join(_json(output) for output in outputs) + b"]"
+
+
+def _json(output: CallOutput) -> bytes:
+    is_json = output.content_type == _JSON
+    return output.body if is_json else msgspec.json.encode(output.body.decode(errors="replace"))
+
+
+def bind(item: ActiveCall, arguments: Sequence[Argument]) -> None:
+    """Combine the bound values of a step with its input, by the parameters of the task.
+
+    The input fills the first parameter without a value; if there is none it is dropped.
+    """
+    if item.message.content_type != BOUND or item.content_type != BOUND:
+        return
+    given = decoding.decode(item.body, _Bound)
+    names = [argument.name for argument in arguments if argument.kind in _FILLED]
+    values = dict(zip(names, given.args, strict=False)) | given.named
+    free = [name for name in names if name not in values]
+    if free and not given.args:
+        values[free[0]] = given.input
+    item.body, item.content_type, item.named = msgspec.json.encode(values), _JSON, True
+
+
+_FILLED = ("POSITIONAL_ONLY", "POSITIONAL_OR_KEYWORD", "KEYWORD_ONLY")
+
+
+class _Bound(msgspec.Struct):
+    """The body of an input with bound values."""
+
+    input: msgspec.Raw = msgspec.Raw(b"null")
+    args: list[msgspec.Raw] = []
+    named: dict[str, msgspec.Raw] = {}

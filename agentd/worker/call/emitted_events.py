@@ -1,0 +1,59 @@
+"""Events that a call emits on `log` and `data`; written with its outcome, for long calls earlier."""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+import msgspec
+
+from flowctl import decoding
+from flowctl.model.calls.call_events import MOST_DATA
+from flowctl.model.calls.calls import Event
+from flowctl.model.calls.messages import Message
+from flowctl.model.ids import CallId
+
+MAX_EVENTS = 1000
+"""Values of one call that are held at once; what comes on top is counted only."""
+MAX_DEPTH = 200
+"""Maximum nesting of lists and objects; a thousand levels would crash or stall readers of events."""
+
+
+class EmittedEvents(msgspec.Struct):
+    """Emitted events that were not written yet."""
+
+    _held: list[Event] = []
+    _dropped: int = 0
+
+    def take(self, event: Event) -> None:
+        """Add an event if there is room."""
+        if len(self._held) < MAX_EVENTS:
+            self._held.append(event)
+        else:
+            self._dropped += 1
+
+    def give(self) -> list[Event]:
+        """Remove and return the events; the last one counts those dropped."""
+        held, self._held = self._held, []
+        if self._dropped:
+            last = held[-1]
+            note = f'{last.note[:-1]},"dropped":{self._dropped}}}'
+            held[-1] = msgspec.structs.replace(last, note=note)
+            self._dropped = 0
+        return held
+
+
+def emission(
+    message: Message, place: tuple[str, str], channel: str, body: bytes, at: datetime
+) -> Event:
+    """Return the event of one value, or None if it is unreadable; `place` is network and socket."""
+    data = body
+    if len(body) > MOST_DATA:
+        data = msgspec.json.encode({"too_large": len(body)})
+    elif (depth := decoding.depth(body, above=MAX_DEPTH)) > MAX_DEPTH:
+        data = msgspec.json.encode({"too_deep": depth})
+    head = msgspec.json.encode({"socket": place[1], "attempt": message.attempt})
+    note = head[:-1] + b',"data":' + data + b"}"
+    return Event(
+        id=0, at=at, kind="call", object=CallId(message.id), action=channel,
+        note=note.decode("utf-8", "replace"), network=place[0], run_id=message.run_id,
+    )  # fmt: skip

@@ -1,0 +1,144 @@
+"""Joins: what a delivery contributes, and the input of a complete join. Pure.
+
+A plug on an argument fills that argument; a plug with `gather` fills one position of a list; if a
+socket waits for all its plugs, each of them fills a separate position. Arguments that were sent
+together and are complete are joined with each other only. The values are stored in the state
+database; the transaction that completes a join decides which call runs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+import msgspec
+
+from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.call.routing import waiting
+from flowctl.errors import Malformed
+from flowctl.model.calls.joining import Arrival, Slot, needs, takes
+from flowctl.model.calls.messages import Gather, Message
+from flowctl.model.calls.plug_messages import ABSENT, find_scatter, gather_key
+from flowctl.model.networks.flow import Argument, JoinMode
+
+JSON = "application/json"
+
+
+def is_join(item: ActiveCall) -> bool:
+    """Return whether the call only contributes a value to a join."""
+    if item.route.inbound is None:
+        return bool(item.message.argument)
+    return bool(_argument(item) or _gathers(item))
+
+
+def is_gathered(item: ActiveCall) -> bool:
+    """Return whether the call has the values of a complete gather as input."""
+    return item.gathers is not None
+
+
+def _argument(item: ActiveCall) -> str:
+    plug = item.route.inbound
+    if plug is not None and item.route.waits:
+        return plug.name
+    return plug.spec.argument if plug is not None else item.message.argument
+
+
+def _gathers(item: ActiveCall) -> str:
+    plug = item.route.inbound
+    return plug.spec.gather if plug is not None else ""
+
+
+def arrival(item: ActiveCall, arguments: Sequence[Argument]) -> Arrival:
+    """Return what the call contributes; `arguments` are those of the socket's task.
+
+    Raises:
+        Malformed: the call does not belong to what the plug gathers, or there is no such argument.
+    """
+    if gathers := _gathers(item):
+        return _gathered(item, gathers)
+    argument, message = _argument(item), item.message
+    needed = item.route.waits or needs(arguments) or (argument,)
+    together = tuple(message.together.split(",")) if message.together else ()
+    _check_names(item, together or (argument,), arguments)
+    rule = item.route.socket.spec.join
+    is_whole = set(needed) <= set(together)
+    return Arrival(
+        slot=_slot(item, message.run_id if rule.by_run or is_whole else "", argument),
+        call=waiting(item.route, message, received_at=item.received_at),
+        mode="latest" if rule.mode is JoinMode.LATEST and not is_whole else "zip",
+        needs=tuple(dict.fromkeys(needed + together)) if is_whole else needed,
+        takes=() if item.route.waits else takes(arguments),
+    )
+
+
+def _check_names(item: ActiveCall, names: Sequence[str], arguments: Sequence[Argument]) -> None:
+    """Refuse unknown arguments, before they are joined with valid values.
+
+    Raises:
+        Malformed: there is no such argument.
+    """
+    known = item.route.waits or takes(arguments)
+    if wrong := [name for name in names if known and name not in known]:
+        spec = item.route.socket.spec
+        raise Malformed(f'{spec.task or spec.name} has no argument "{wrong[0]}"')
+
+
+def complete(item: ActiveCall, slots: Sequence[Slot]) -> None:
+    """Set the input of the call to the values of its completed join."""
+    waits, gathers = item.route.waits, _gathers(item)
+    present = [slot for slot in slots if slot.content_type != ABSENT]
+    present = [slot for slot in present if not waits or slot.argument in waits]
+    item.joined += tuple(_waited_for(item, slots))
+    item.named = not (waits or gathers)
+    item.content_type = JSON
+    if gathers:
+        item.gathers = _outer(item)
+    if any(slot.content_type != JSON for slot in present):
+        sizes = [(slot.argument, slot.content_type, len(slot.message.body)) for slot in present]
+        item.parts, item.body = tuple(sizes), b"".join(slot.message.body for slot in present)
+    elif item.named:
+        pairs = [msgspec.json.encode(slot.argument) + b":" + slot.message.body for slot in present]
+        item.body = b"{" + b",".join(pairs) + b"}"
+    else:
+        item.body = b"[" + b",".join(slot.message.body for slot in present) + b"]"
+
+
+def _waited_for(item: ActiveCall, slots: Sequence[Slot]) -> Iterator[Message]:
+    """Yield the other messages whose senders wait; not those of other runs."""
+    mine = item.message
+    for message in (slot.message for slot in slots):
+        if message.reply_to and message.id != mine.id and message.run_id == mine.run_id:
+            yield message
+
+
+def _gathered(item: ActiveCall, socket: str) -> Arrival:
+    found = _find(item)
+    if found is None:
+        raise Malformed(f"the message does not descend from {socket}, which this plug gathers")
+    return Arrival(
+        slot=_slot(item, gather_key(item.message, found), str(found.index)),
+        call=waiting(item.route, item.message, received_at=item.received_at),
+        mode="gather",
+        total=max(1, found.total),
+    )
+
+
+def _slot(item: ActiveCall, key: str, argument: str) -> Slot:
+    route = item.route
+    return Slot(
+        socket=f"{route.network}.{route.socket.name}",
+        key=key,
+        argument=argument,
+        message=item.message,
+        content_type=item.message.content_type,
+    )
+
+
+def _find(item: ActiveCall) -> Gather | None:
+    """Return the scatter that the inbound plug gathers."""
+    return find_scatter(item.message, _gathers(item), item.route.generator)
+
+
+def _outer(item: ActiveCall) -> tuple[Gather, ...]:
+    found = _find(item)
+    gathers = item.message.gathers
+    return gathers[: gathers.index(found)] if found else gathers

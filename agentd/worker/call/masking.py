@@ -1,0 +1,134 @@
+"""Replaces the values of secrets in printed text and error messages.
+
+Masked are the values as they are, as Python and JSON write them between quotes, and the single lines
+of values with several lines. Other forms, such as base64 or a part of a value, are not recognised.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterable
+
+from agentd.runtime.failures import GAP
+from flowctl.model.networks.secret import MIN_LENGTH
+from flowctl.text.terminal_text import settled
+
+MASK = "***"
+MIN_LINE = 8
+"""Shorter lines of a value are not masked: they would match other text everywhere."""
+
+
+class Mask:
+    """Hides the values of some secrets."""
+
+    def __init__(self, values: Iterable[str] = ()) -> None:
+        texts = {text for value in values for text in _forms(value) if len(text) >= MIN_LENGTH}
+        self._texts = tuple(sorted(texts, key=len, reverse=True))
+        self._pattern = re.compile("|".join(map(re.escape, self._texts)))
+
+    def hide(self, text: str) -> str:
+        """Return a text without the values, also where `GAP` cuts them.
+
+        >>> Mask(["s3cret"]).hide("KeyError: 's3cret'")
+        "KeyError: '***'"
+        >>> Mask(["s3cret"]).hide("key s3c\\n...\\nret, end")
+        'key ***\\n...\\n***, end'
+        """
+        pieces = text.split(GAP)
+        last = len(pieces) - 1
+        for number, piece in enumerate(pieces):
+            stream = self.stream(is_cut=number > 0)
+            pieces[number] = stream.feed(piece) + stream.finish(is_cut=number < last)
+        return GAP.join(pieces)
+
+    def stream(self, *, is_cut: bool = False) -> MaskedStream:
+        """Return a filter for text that arrives in pieces; `is_cut` if its beginning is missing."""
+        return MaskedStream(self, is_cut=is_cut)
+
+    def hide_whole(self, text: str) -> str:
+        """Return a text without the values that it contains completely."""
+        if not any(secret in text for secret in self._texts):
+            return text  # much faster than the pattern
+        return self._pattern.sub(MASK, text)
+
+    def hide_end_of_value(self, text: str) -> str:
+        """Return a text without the end of a value that it begins with."""
+        size = max(
+            (
+                size
+                for secret in self._texts
+                for size in range(1, min(len(secret), len(text)) + 1)
+                if text.startswith(secret[-size:])
+            ),
+            default=0,
+        )
+        return MASK + text[size:] if size else text
+
+    def split(self, text: str) -> tuple[str, str]:
+        """Return the masked beginning of a text, and the rest that may be the beginning of a value."""
+        begin = self._begin_of_value(text, 0)
+        if begin == len(text):
+            return self.hide_whole(text), ""
+        parts, end = [], 0
+        for match in self._pattern.finditer(text):
+            if match.start() >= begin:
+                break
+            parts += [text[end : match.start()], MASK]
+            end = match.end()
+            if end > begin:
+                begin = self._begin_of_value(text, end)
+        return "".join([*parts, text[end:begin]]), text[begin:]
+
+    def _begin_of_value(self, text: str, start: int) -> int:
+        """Return where the first value begins that the end of the text cuts off, or the end."""
+        found = len(text)
+        for secret in self._texts:
+            place = text.find(secret[0], max(start, len(text) - len(secret) + 1), found)
+            while place >= 0 and not secret.startswith(text[place:]):
+                place = text.find(secret[0], place + 1, found)
+            found = place if place >= 0 else found
+        return found
+
+
+class MaskedStream:
+    """Masks values that arrive in several pieces, too: it holds back what may begin a value."""
+
+    def __init__(self, mask: Mask, *, is_cut: bool = False) -> None:
+        self._mask, self._line, self._rest = mask, "", ""
+        self._is_cut = is_cut
+        """Whether the next text may begin within a value."""
+
+    def feed(self, text: str) -> str:
+        """Add text; return what can be shown now. It ends with a whole line if `text` does."""
+        if text and self._is_cut:
+            text, self._is_cut = self._mask.hide_end_of_value(text), False
+        shown, self._rest = self._mask.split(self._rest + text)
+        shown, self._line = self._line + shown, ""
+        if self._rest:
+            shown, newline, self._line = shown.rpartition("\n")
+            shown += newline
+        return shown
+
+    def finish(self, *, is_cut: bool = False) -> str:
+        """Return the text that was held back, at the end of the stream; `is_cut` if more text is missing."""
+        rest = MASK if is_cut and self._rest else self._mask.hide_whole(self._rest)
+        line, self._line, self._rest = self._line, "", ""
+        return line + rest
+
+
+NO_SECRETS = Mask()
+
+
+def _forms(value: str) -> Iterable[str]:
+    """Return the texts by which a value can be recognised."""
+    if len(value) < MIN_LENGTH:
+        return
+    yield value
+    yield settled(value)
+    yield repr(value)[1:-1]
+    yield json.dumps(value)[1:-1]
+    yield json.dumps(value, ensure_ascii=False)[1:-1]
+    lines = value.splitlines()
+    if len(lines) > 1:
+        yield from (line.strip() for line in lines if len(line.strip()) >= MIN_LINE)

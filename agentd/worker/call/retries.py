@@ -1,0 +1,36 @@
+"""Decides whether and when a failed call runs again. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from agentd.worker.call.exceptions import classes_of, is_covered
+from flowctl.model.calls.messages import Failure, Message
+from flowctl.model.networks.flow import Processor
+from flowctl.planning.backoff import retry_delay
+
+CRASH_ATTEMPTS = 3
+"""Number of times that a call may crash its executor before it fails."""
+_FINAL = frozenset({"malformed", "schema", "rejected"})
+"""Failures that another attempt would repeat."""
+_CRASHES = frozenset({"killed", "memory"})
+
+
+def next_attempt(
+    processor: Processor,
+    message: Message,
+    failure: Failure,
+    classes: Sequence[str],
+    jitter: float,
+) -> float | None:
+    """Return the seconds until the next attempt, or None where there is none."""
+    rule = processor.spec.retry
+    if failure.type == "interrupted":  # by a forced stop, which is no fault of the call
+        return 0.0
+    if failure.type in _CRASHES and message.attempt < CRASH_ATTEMPTS:
+        return 0.0
+    if message.attempt > rule.max or failure.type in _FINAL:
+        return None
+    if rule.on and not is_covered(failure.type, classes or classes_of(failure.type), rule.on):
+        return None
+    return retry_delay(rule.backoff, rule.cap, message.attempt, jitter)

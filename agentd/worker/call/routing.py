@@ -1,0 +1,353 @@
+"""What follows from the outcome of a call: its record, its outputs and their queues. Pure.
+
+A result goes to all result plugs of its socket. A failure, after its retries, goes to all error
+plugs; without error plugs of its network the message goes to the dead letters of the socket, with the
+reason. A cancelled call sends nothing. Ids of outputs derive from the call, so repeating a commit sends the
+same ids.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from functools import cached_property
+from typing import Any
+
+import msgspec
+
+from agentd.worker.call.retries import next_attempt
+from flowctl.broker.properties import check_body
+from flowctl.errors import TooLarge
+from flowctl.model.calls.calls import Call, Event
+from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing
+from flowctl.model.calls.plug_messages import (
+    ABSENT,
+    SKIPPED,
+    absences,
+    child_message,
+    failure_document,
+    substitute,
+)
+from flowctl.model.networks.flow import Plug, PlugKind, Processor, Socket
+from flowctl.model.networks.naming import dead_queue, named_target
+from flowctl.model.networks.nodes import UNMATCHED, ProcessorType
+from flowctl.model.states import CallStatus
+
+MAX_HOPS = 1000
+
+
+class CallOutput(msgspec.Struct):
+    """One value that a call sends; only to the plug `plug` if that is set."""
+
+    body: bytes
+    content_type: str = "application/json"
+    plug: str | None = None
+
+
+class CallEnd(msgspec.Struct):
+    """How the execution of one call ended."""
+
+    started_at: datetime
+    finished_at: datetime
+    duration: float
+    result: bytes = b"null"
+    content_type: str = "application/json"
+    outputs: list[CallOutput] | None = None
+    """Yielded values and those written to `plugs`; None: the result itself is sent."""
+    scatter: bool = False
+    """The outputs came from a generator and can be gathered."""
+    routes: list[str] | None = None
+    failure: Failure | None = None
+    classes: tuple[str, ...] = ()
+    """Full names of the exception's class and its bases; empty if unknown."""
+    printed: str = ""
+    gathers: tuple[Gather, ...] | None = None
+    """The scatters that the outputs still belong to; None: those of the message."""
+    retry_after: float = 0.0
+    """Minimum seconds before the next attempt, as requested by the exception."""
+
+
+@dataclass(frozen=True)
+class Route:
+    """The origin of a call and the possible destinations of its outcome."""
+
+    network: str
+    worker: str
+    agent: str
+    processor: Processor
+    socket: Socket
+    queue: str
+    """The queue the delivery came from; retries go back there."""
+    outbound: tuple[Plug, ...] = ()
+    """The plugs of this socket, for results and errors."""
+    gathering: frozenset[str] = frozenset()
+    """Names of the plugs that lead to a gather: they must be told about missing values."""
+    inbound: Plug | None = None
+    """The plug whose queue it is; None for direct calls."""
+    waits: tuple[str, ...] = ()
+    """The plugs that must all have delivered before a call runs, in order."""
+    generator: str = ""
+    """The ID of the socket whose values the inbound plug gathers."""
+    extras: Mapping[str, Any] = field(default_factory=dict)
+    """Additional fields of each CALL frame, by the type of the processor."""
+
+    @cached_property
+    def plug_names(self) -> list[str]:
+        """The plugs that the function may name."""
+        return [plug.name for plug in self.outbound if plug.network == self.network]
+
+
+def settle(
+    route: Route, message: Message, outcome: CallEnd, received_at: datetime, jitter: float
+) -> Finished:
+    """Return what is committed for a call that ended; `jitter` in [0, 1) randomises a retry."""
+    if outcome.failure is None:
+        finished = _succeeded(route, message, outcome, received_at)
+        outcome.failure = _too_large(finished.outgoing) if finished.outgoing else None
+        if outcome.failure is None:
+            return finished
+    if outcome.failure.type == "cancelled":
+        return _cancelled(route, message, outcome, received_at)
+    delay = next_attempt(route.processor, message, outcome.failure, outcome.classes, jitter)
+    if delay is None:
+        return _failed(route, message, outcome, received_at)
+    return _retrying(route, message, outcome, received_at, max(delay, outcome.retry_after))
+
+
+def _too_large(outgoing: Sequence[Outgoing]) -> Failure | None:
+    """Return a failure for a call whose outputs exceed the size limit of every broker."""
+    try:
+        for message in outgoing:
+            check_body(message.message.body)
+    except TooLarge as error:
+        return Failure(type="TooLarge", message=f"{error}: {error.remedy}")
+    return None
+
+
+def reject(route: Route, message: Message, failure: Failure, at: datetime) -> Finished:
+    """Return what is committed for a delivery that is given up without running."""
+    outcome = CallEnd(started_at=at, finished_at=at, duration=0.0, failure=failure)
+    return _failed(route, message, outcome, at)
+
+
+def skip(route: Route, message: Message, at: datetime) -> Finished:
+    """Return what is committed for a message that announces a missing value."""
+    call = _call(route, message, CallStatus.CANCELLED, at, None)
+    outgoing = tuple(_absent(route, message, message.gathers, set()))
+    call = msgspec.structs.replace(call, outputs=len(outgoing), failure=SKIPPED)
+    return Finished(call=call, outgoing=outgoing)
+
+
+def _succeeded(route: Route, message: Message, outcome: CallEnd, received_at: datetime) -> Finished:
+    sent = _outputs(route, message, outcome) if route.outbound else []
+    call = _call(route, message, CallStatus.FINISHED, received_at, outcome, outputs=len(sent))
+    return Finished(
+        call=call,
+        result=outcome.result,
+        content_type=outcome.content_type,
+        outgoing=tuple(sent),
+        record=route.processor.spec.track == "all",
+    )
+
+
+def _outputs(route: Route, message: Message, outcome: CallEnd) -> list[Outgoing]:
+    outputs = outcome.outputs
+    if outputs is None:
+        outputs = [CallOutput(outcome.result, outcome.content_type)]
+    sent = _send(route, message, outputs, outcome)
+    used = {item.message.plug for item in sent}
+    gathers = _inherited(message, outcome)
+    if outcome.scatter and not outputs:
+        gathers = (*gathers, Gather(route.socket.name, message.id, 0, 0, route.socket.id))
+    return sent + _absent(route, message, gathers, used)
+
+
+def _plugs_for(route: Route, outcome: CallEnd) -> list[Plug]:
+    """Return the plugs for the outputs; what no route of a router accepted goes to `unmatched`."""
+    kind, type_ = PlugKind.RESULT, route.processor.spec.type
+    if type_ is ProcessorType.GATE:
+        kind, outcome.routes = (kind if outcome.routes else PlugKind.REJECT), None
+    elif type_ is ProcessorType.ROUTER:
+        outcome.routes = outcome.routes or [UNMATCHED]
+    return [plug for plug in route.outbound if plug.spec.kind is kind]
+
+
+def _send(
+    route: Route, message: Message, outputs: list[CallOutput], outcome: CallEnd
+) -> list[Outgoing]:
+    sent: list[Outgoing] = []
+    source = route.socket
+    for plug in _plugs_for(route, outcome):
+        mine = [output for output in outputs if _accepts(plug, output, outcome.routes)]
+        for index, output in enumerate(mine):
+            gathers = _inherited(message, outcome)
+            if outcome.scatter:
+                place = Gather(source.name, message.id, index, len(mine), source.id)
+                gathers = (*gathers, place)
+            sent.append(
+                Outgoing(
+                    queue=plug.queue,
+                    message=child_message(
+                        plug, message, index, output.body, output.content_type, gathers
+                    ),
+                )
+            )
+    return sent
+
+
+def _accepts(plug: Plug, output: CallOutput, routes: list[str] | None) -> bool:
+    if output.plug is None and routes is None:
+        return True
+    targets = {plug.spec.target, named_target(plug.spec)}
+    names = {plug.spec.route, plug.name, *targets, *(name.partition(".")[0] for name in targets)}
+    if output.plug is not None:
+        return output.plug in names
+    return routes is None or not names.isdisjoint(routes)
+
+
+def _inherited(message: Message, outcome: CallEnd) -> tuple[Gather, ...]:
+    return message.gathers if outcome.gathers is None else outcome.gathers
+
+
+def _absent(
+    route: Route, message: Message, gathers: tuple[Gather, ...], used: set[str]
+) -> list[Outgoing]:
+    """Tell the gathers downstream that no value comes from here, so that they can complete."""
+    plugs = (
+        plug for plug in route.outbound if plug.name in route.gathering and plug.name not in used
+    )
+    return absences(plugs, message, gathers) if gathers else []
+
+
+def _retrying(
+    route: Route, message: Message, outcome: CallEnd, received_at: datetime, delay: float
+) -> Finished:
+    call = _call(route, message, CallStatus.RETRYING, received_at, outcome)
+    again = msgspec.structs.replace(message, attempt=message.attempt + 1, again=False)
+    note = f"attempt {message.attempt}: {_summary(outcome.failure)}; retry in {delay:.1f} s"
+    return Finished(
+        call=call,
+        outgoing=(Outgoing(queue=route.queue, message=again, delay=delay),),
+        events=(_event(call, "retried", note, outcome.finished_at),),
+    )
+
+
+def _failed(route: Route, message: Message, outcome: CallEnd, received_at: datetime) -> Finished:
+    failure = outcome.failure
+    assert failure is not None
+    failure = failure_document(failure, message, route.socket.name, route.worker)
+    gathers = _inherited(message, outcome)
+    plugs = [plug for plug in route.outbound if plug.spec.kind is PlugKind.ERROR]
+    # Plugs of other networks report failures, but do not take the messages from the dead letters.
+    is_dead = all(plug.network != route.network for plug in plugs)
+    # Such a call can be retried and fail again, and each report needs a separate ID.
+    number = int(outcome.finished_at.timestamp() * 1e6) if is_dead else 0
+    document = msgspec.json.encode(failure)
+    sent = [
+        Outgoing(
+            queue=plug.queue,
+            message=child_message(plug, message, number, document, "application/json", gathers),
+        )
+        for plug in plugs
+    ]
+    sent += _absent(route, message, gathers, set())
+    call = _call(route, message, CallStatus.FAILED, received_at, outcome, outputs=len(sent))
+    call = msgspec.structs.replace(call, failure=failure)
+    if is_dead:
+        sent.append(_dead(dead_queue(route.socket.queue), route.queue, message, failure))
+    event = _event(call, "failed", _summary(failure), outcome.finished_at)
+    return Finished(
+        call=call,
+        outgoing=tuple(sent),
+        events=(event,),
+        record=route.processor.spec.track != "none",
+    )
+
+
+def _cancelled(route: Route, message: Message, outcome: CallEnd, received_at: datetime) -> Finished:
+    """Close a cancelled call: nothing is sent to error plugs or dead letters."""
+    assert outcome.failure is not None
+    if route.inbound and route.inbound.spec.gather and outcome.gathers is None:
+        # The value has not entered its gather, which would wait for it.
+        is_value = message.content_type != ABSENT
+        sent = [Outgoing(queue=route.queue, message=substitute(message))] if is_value else []
+    else:
+        sent = _absent(route, message, _inherited(message, outcome), set())
+    call = _call(route, message, CallStatus.CANCELLED, received_at, outcome, outputs=len(sent))
+    failure = failure_document(outcome.failure, message, route.socket.name, route.worker)
+    return Finished(
+        call=msgspec.structs.replace(call, failure=failure),
+        outgoing=tuple(sent),
+        events=(_event(call, "cancelled", failure.message, outcome.finished_at),),
+        record=route.processor.spec.track != "none",
+    )
+
+
+def _dead(queue: str, origin: str, message: Message, failure: Failure) -> Outgoing:
+    reason = _summary(failure)[:500]
+    return Outgoing(
+        queue=queue,
+        message=msgspec.structs.replace(
+            message, reason=reason, origin=origin, again=False, scheduled=False
+        ),
+    )
+
+
+def _call(
+    route: Route,
+    message: Message,
+    status: CallStatus,
+    received_at: datetime,
+    outcome: CallEnd | None,
+    *,
+    outputs: int = 0,
+) -> Call:
+    # By position, in the order of the fields: so many keywords take three times as long.
+    return Call(
+        message.id,
+        message.run_id,
+        message.parent,
+        route.network,
+        route.socket.name,
+        message.plug,
+        message.argument,
+        status,
+        message.attempt,
+        route.worker,
+        route.agent,
+        message.sent_at,
+        received_at,
+        outcome.started_at if outcome else None,
+        outcome.finished_at if outcome else received_at,
+        outcome.duration if outcome else None,
+        outputs,
+        outcome.failure if outcome else None,
+        outcome.printed if outcome else "",
+        len(outcome.result) if outcome and not outcome.failure else 0,
+        message.replays,
+    )
+
+
+def running(route: Route, message: Message, *, received_at: datetime, started_at: datetime) -> Call:
+    """Return the record of a running call."""
+    call = _call(route, message, CallStatus.RUNNING, received_at, None)
+    return msgspec.structs.replace(call, started_at=started_at, finished_at=None)
+
+
+def waiting(route: Route, message: Message, *, received_at: datetime) -> Call:
+    """Return the record of a call whose value waits for its join."""
+    call = _call(route, message, CallStatus.WAITING, received_at, None)
+    return msgspec.structs.replace(call, finished_at=None)
+
+
+def _event(call: Call, action: str, note: str, at: datetime) -> Event:
+    return Event(
+        id=0, at=at, kind="call", object=call.id, action=action, note=note,
+        network=call.network, run_id=call.run_id,
+    )  # fmt: skip
+
+
+def _summary(failure: Failure | None) -> str:
+    return f"{failure.type}: {failure.message}" if failure else ""

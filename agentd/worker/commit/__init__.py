@@ -1,0 +1,1 @@
+"""Recording outcomes, publishing their messages, and acknowledging their deliveries."""

@@ -1,0 +1,119 @@
+"""Duplicate messages: one worker runs the call, the others drop it.
+
+A sender repeats a message with a key, the scheduler one that may not have been sent, and the broker
+one whose consumer lost its connection. So a call whose message may have a duplicate is leased in
+the state database before it runs, and so is every long call. Used only in the committer's thread.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+
+from agentd.worker.assignment_watcher import CLAIM_LEASE
+from agentd.worker.call.active_call import ActiveCall
+from flowctl.model.calls.commits import Known
+from flowctl.model.calls.messages import Outgoing
+from flowctl.model.ids import CallId
+from flowctl.model.states import CallStatus
+from flowctl.services.control import Control
+
+LEASE = CLAIM_LEASE.total_seconds()
+"""Seconds after which other workers may run the calls of a worker that does not renew its leases."""
+SOON, LATER = 1.0, 15.0
+"""Delay of a message whose call is leased to another worker: at first, and after a minute."""
+
+
+@dataclass(slots=True)
+class Verdict:
+    """What to do with deliveries."""
+
+    run: list[ActiveCall] = field(default_factory=list)
+    ended: list[ActiveCall] = field(default_factory=list)
+    """Their outcome is recorded."""
+    unsent: list[Outgoing] = field(default_factory=list)
+    """Committed outputs of ended calls that may not have been published."""
+    elsewhere: list[ActiveCall] = field(default_factory=list)
+    """Their calls are leased to another worker."""
+
+
+class Duplicates:
+    """Decides about duplicate deliveries, and holds the leases of one worker."""
+
+    def __init__(self, control: Control, worker: str) -> None:
+        self._control = control
+        self._worker = worker
+        self._leased: set[CallId] = set()
+
+    @property
+    def has_leases(self) -> bool:
+        """Whether this worker has leased any call."""
+        return bool(self._leased)
+
+    def judge(self, items: Sequence[ActiveCall]) -> Verdict:
+        """Decide what to do with deliveries, and lease the calls that run here."""
+        verdict = Verdict()
+        left = self._unfinished(items, verdict)
+        mine = self.lease(item.message.id for item in left)
+        verdict.elsewhere = [item for item in left if item.message.id not in mine]
+        # Their outcome may have been committed just before the lease was acquired.
+        verdict.run = self._unfinished([i for i in left if i.message.id in mine], verdict)
+        self.release(item.message.id for item in verdict.ended)
+        return verdict
+
+    def _unfinished(self, items: Sequence[ActiveCall], verdict: Verdict) -> list[ActiveCall]:
+        if not items:
+            return []
+        found = self._control.store.traffic.finished([item.message.id for item in items])
+        left = []
+        for item in items:
+            known = found.get(item.message.id)
+            if known is None or not known.covers(item.message.attempt):
+                _apply_record(item, known)
+                left.append(item)
+                continue
+            verdict.ended.append(item)
+            if item.redelivered:  # else there is another delivery, whose worker sends them
+                verdict.unsent += map(Outgoing.repeated, known.outgoing)
+        return left
+
+    def lease(self, ids: Iterable[CallId]) -> set[CallId]:
+        """Lease calls; return those that no other worker has leased."""
+        wanted = list(ids)
+        if not wanted:
+            return set()
+        mine = self._control.store.traffic.lease_calls(self._worker, wanted, LEASE)
+        self._leased |= mine
+        return mine
+
+    def release(self, ids: Iterable[CallId]) -> None:
+        """End the leases of these calls."""
+        if gone := self._leased.intersection(ids):
+            self._control.store.traffic.release_calls(self._worker, sorted(gone))
+            self._leased -= gone
+
+    def close(self) -> None:
+        """End all leases."""
+        if self._leased:
+            self._control.store.traffic.release_calls(self._worker)
+
+    def postponed(self, items: Iterable[ActiveCall]) -> list[Outgoing]:
+        """Return delayed copies of deliveries whose calls run elsewhere."""
+        now = self._control.clock.now()
+        return [
+            Outgoing(queue=i.route.queue, message=i.message, delay=_delay(now, i)).repeated()
+            for i in items
+        ]
+
+
+def _apply_record(item: ActiveCall, known: Known | None) -> None:
+    """Update a call that runs again from its record."""
+    if known is not None:
+        item.is_recorded = known.runs(item.message.attempt)
+        item.suspect |= known.status is CallStatus.RUNNING
+
+
+def _delay(now: datetime, item: ActiveCall) -> float:
+    sent_at = item.message.sent_at
+    return LATER if sent_at and now - sent_at > timedelta(minutes=1) else SOON

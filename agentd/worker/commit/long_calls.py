@@ -1,0 +1,55 @@
+"""Decides which running calls are recorded before they end, and which are leased.
+
+A call of milliseconds is recorded once, when it ends. After a second it is recorded as running.
+After five minutes it is held by a lease in the database instead of an unacknowledged delivery,
+because the broker's acknowledgement timeout would redeliver it while it still runs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from agentd.execution.worker_timeouts import current
+from agentd.worker.assignment_watcher import CLAIM_LEASE
+from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.call.routing import running
+from flowctl.clock import Clock
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.commits import Claim
+
+SHOWN_AFTER = 1.0
+CLAIMED_AFTER = current().claim_after
+"""Seconds; well below the acknowledgement timeout of a broker (30 minutes by default)."""
+
+
+class LongCalls:
+    """Tracks which running calls were recorded or claimed."""
+
+    def __init__(self, worker: str, clock: Clock) -> None:
+        self._worker = worker
+        self._clock = clock
+
+    def due(
+        self, items: Sequence[ActiveCall], now: float
+    ) -> tuple[list[Call], list[tuple[ActiveCall, Claim]]]:
+        """Return the records to write and the claims to make, each once."""
+        begun = [self._begin(i) for i in items if not i.begun and now - i.started > SHOWN_AFTER]
+        long = [i for i in items if not i.claimed and now - i.started > CLAIMED_AFTER]
+        return begun, [(item, self._claim(item)) for item in long]
+
+    def _begin(self, item: ActiveCall) -> Call:
+        item.begun = True
+        started_at = item.started_at or self._clock.now()
+        return running(
+            item.route, item.message, received_at=item.received_at, started_at=started_at
+        )
+
+    def _claim(self, item: ActiveCall) -> Claim:
+        item.claimed = True
+        return Claim(
+            call_id=item.message.id,
+            queue=item.route.queue,
+            message=item.message,
+            worker=self._worker,
+            expires_at=self._clock.now() + CLAIM_LEASE,
+        )

@@ -1,0 +1,66 @@
+"""Replies to senders that wait for an outcome, including those whose values a join used. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from agentd.worker.call.active_call import ActiveCall
+from flowctl.broker.replies import TIMES
+from flowctl.clock import boot_id
+from flowctl.model.calls.calls import Answer, Call
+from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.messages import Message
+from flowctl.model.calls.timing import WorkerTimes
+from flowctl.model.states import TERMINAL, CallStatus
+
+
+def replies_of(
+    item: ActiveCall, finished: Finished, commit: tuple[float, float] = (0.0, 0.0)
+) -> list[tuple[Message, Answer]]:
+    """Return the replies for a committed call; none while it will be retried.
+
+    `commit` is when its commit began and ended, in monotonic seconds.
+    """
+    call = finished.call
+    asked = _waiting_senders(item)
+    if not asked or call.status not in TERMINAL:
+        return []
+    answer = Answer(
+        id=call.id,
+        socket=call.socket,
+        status=call.status,
+        failure=call.failure,
+        content_type=finished.content_type,
+        body=finished.result if call.status is CallStatus.FINISHED else None,
+        times=_times(item, call, *commit) if TIMES in item.message.extra else None,
+    )
+    return [(message, answer) for message in asked]
+
+
+def replies_from_record(items: Iterable[ActiveCall]) -> list[tuple[Message, Answer]]:
+    """Return replies that refer to the record, for calls that had already ended."""
+    return [
+        (message, Answer(id=message.id, socket=item.route.socket.name, status=CallStatus.FINISHED))
+        for item in items
+        for message in _waiting_senders(item)
+    ]
+
+
+def _times(item: ActiveCall, call: Call, committing: float, committed: float) -> WorkerTimes | None:
+    """Return the times of a call; None if no executor ran it."""
+    if not item.started or not (call.received_at and call.started_at and call.finished_at):
+        return None
+    return WorkerTimes(
+        boot_id=boot_id(),
+        delivered=item.delivered,
+        received=item.started - (call.started_at - call.received_at).total_seconds(),
+        started=item.started,
+        ran=call.duration or 0.0,
+        ended=item.started + (call.finished_at - call.started_at).total_seconds(),
+        committing=committing,
+        committed=committed,
+    )
+
+
+def _waiting_senders(item: ActiveCall) -> list[Message]:
+    return [message for message in (item.message, *item.joined) if message.reply_to]

@@ -1,0 +1,35 @@
+"""Counts starts of calls that may crash their workers; after too many the call fails.
+
+A redelivered message was often only fetched and returned, so the broker's count of deliveries is
+not used, except to decide that the next start is recorded.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from datetime import datetime
+
+from agentd.worker.call.active_call import ActiveCall
+from flowctl.model.calls.call_events import STARTED
+from flowctl.model.calls.calls import Event
+from flowctl.model.calls.messages import Failure
+
+MAX_STARTS = 20
+"""Number of consecutive starts that may end with the death of the worker."""
+
+
+def start_event(item: ActiveCall, now: datetime) -> Event:
+    """Return the event that counts the start of a suspect call."""
+    return Event(
+        id=0, at=now, kind="call", object=item.message.id, action=STARTED,
+        note=f"by {item.route.worker}, after an unfinished attempt",
+        network=item.route.network, run_id=item.message.run_id,
+    )  # fmt: skip
+
+
+def crash_loop_failure(item: ActiveCall, lost_starts: Callable[[str, int], int]) -> Failure | None:
+    """Return a failure if the call lost its worker at each of its last starts, else None."""
+    if not item.suspect or lost_starts(item.message.id, MAX_STARTS) < MAX_STARTS:
+        return None
+    why = f"its worker died at each of the last {MAX_STARTS} starts"
+    return Failure(type="poison", message=why)

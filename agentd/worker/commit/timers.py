@@ -1,0 +1,82 @@
+"""The worker's thread that publishes its own retries on time, and what no scheduler has published."""
+
+from __future__ import annotations
+
+import heapq
+import logging
+import threading
+from collections.abc import Callable, Collection, Iterable
+
+from flowctl.errors import FlowError
+from flowctl.services.control import Control
+from flowctl.services.queues.timers import Dispatcher
+
+log = logging.getLogger(__name__)
+
+CHECK_INTERVAL = 5.0
+"""Seconds between checks for timers that others have set."""
+OVERDUE = 0.5
+"""Seconds for which such timers are left to the scheduler, so that not all workers compete for them."""
+ERROR_PAUSE = 1.0
+"""Seconds between attempts while the database or the broker is unavailable."""
+SHORTEST_PAUSE = 0.02
+"""Seconds in which further retries become due, to be published together."""
+
+
+class TimerThread:
+    """Fires the timers of the queues that this worker consumes; its methods may be called from any thread."""
+
+    def __init__(self, control: Control, queues: Callable[[], Collection[str]]) -> None:
+        self._clock, self._queues = control.clock, queues
+        self._dispatcher = Dispatcher(control)
+        self._own: list[float] = []
+        """A heap of the monotonic times at which timers of this worker are due before the next check."""
+        self._changed = threading.Condition()
+        self._is_stopping = False
+        self._thread = threading.Thread(target=self._run, name="timers", daemon=True)
+
+    def start(self) -> None:
+        """Start the thread."""
+        self._thread.start()
+
+    def stop(self, timeout: float) -> None:
+        """End the thread; wait at most `timeout` seconds for messages that it publishes."""
+        with self._changed:
+            self._is_stopping = True
+            self._changed.notify()
+        self._thread.join(timeout)
+
+    def expect(self, delays: Iterable[float]) -> None:
+        """Fire timers that were just stored with these delays."""
+        now = self._clock.monotonic()
+        with self._changed:
+            for delay in delays:
+                if delay <= CHECK_INTERVAL:
+                    heapq.heappush(self._own, now + delay)
+            self._changed.notify()
+
+    def _run(self) -> None:
+        pause = OVERDUE
+        while (overdue := self._wait(pause)) is not None:
+            try:
+                queues = self._queues()
+                pause = self._dispatcher.run(queues, overdue=overdue) if queues else CHECK_INTERVAL
+            except FlowError as error:
+                log.debug("cannot publish delayed messages: %s", error)
+                pause = ERROR_PAUSE
+
+    def _wait(self, pause: float) -> float | None:
+        """Wait for the next check; return how long timers must be overdue at it, or None to stop."""
+        began = self._clock.monotonic()
+        with self._changed:
+            while not self._is_stopping:
+                now = self._clock.monotonic()
+                until = min(began + pause, began + CHECK_INTERVAL, *self._own[:1])
+                if (left := max(until, began + SHORTEST_PAUSE) - now) > 0:
+                    self._changed.wait(left)
+                    continue
+                is_own = bool(self._own) and self._own[0] <= now
+                while self._own and self._own[0] <= now:
+                    heapq.heappop(self._own)
+                return 0.0 if is_own else OVERDUE
+        return None

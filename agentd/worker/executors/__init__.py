@@ -1,0 +1,1 @@
+"""The executors of a worker: start, pass calls, enforce limits, and stop."""

@@ -1,0 +1,182 @@
+"""The setup that an executor receives at its start, and the tasks that it reports."""
+
+from __future__ import annotations
+
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from agentd.containers.setup import SCRATCH, check_environment, launcher, python_command
+from agentd.execution.frames import Kind
+from agentd.execution.identity import Identity
+from agentd.execution.launch import PROGRAM, spawn
+from agentd.execution.os_user import OsUser, check_access, find_user, make_scratch, share
+from agentd.execution.variables import executor_variables
+from agentd.host.gpu_assignments import assign
+from agentd.provisioning.allowed_sources import check_assignment
+from agentd.worker.call.builtin_processors import overrides
+from agentd.worker.call.masking import Mask
+from agentd.worker.executors import spare_executor
+from agentd.worker.executors.executors import Executor, Launch
+from flowctl.model.cluster.placement import Assignment
+from flowctl.model.networks.flow import Argument, ProcessorSpec, SourceKind, Task
+from flowctl.model.networks.nodes import ProcessorType
+
+OUTPUT_CAP = 1024 * 1024
+"""Maximum bytes of printed output that an executor sends for one call."""
+FRAME_CAP = 64 * 1024 * 1024
+"""Maximum bytes of one result."""
+
+
+def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
+    """Return the head of the SETUP frame."""
+    source = assignment.processor.spec.source
+    spec = assignment.processor.spec
+    # Objects of data processors are not functions: the overrides contain functions that emit them.
+    sockets = () if spec.type is ProcessorType.DATA else assignment.sockets
+    tasks = sorted({name for socket in sockets for name in socket.spec.functions()})
+    return {
+        "kind": str(source.kind),
+        "module": source.module,
+        "code": source.code,
+        "command": list(source.command),
+        "python": python_command(spec, identity),
+        "cwd": _folder(assignment, identity),
+        "scratch": str(scratch_of(identity)),
+        "paths": [*identity.paths, *filter(None, [identity.packages])],
+        "packages": identity.packages,
+        "tasks": tasks,
+        "overrides": {
+            socket.task.name: socket.task.code
+            for socket in assignment.sockets
+            if socket.task is not None and socket.task.code
+        }
+        | overrides(spec, assignment.sockets),
+        "memory_in_use": assignment.processor.spec.memory,
+        "output_cap": OUTPUT_CAP,
+        "frame_cap": FRAME_CAP,
+    }
+
+
+def needs_new_executors(before: Assignment, after: Assignment, identity: Identity) -> bool:
+    """Return whether a change needs new executors in the same environment.
+
+    If the environment changes, the agent replaces the worker as soon as the new one is built.
+    """
+    was, now = before.processor, after.processor
+    if was.spec.container != now.spec.container:
+        return False
+    if was.generation != now.generation and _build_inputs(was.spec) == _build_inputs(now.spec):
+        return True
+    if was.generation == now.generation and was.spec.env != now.spec.env:
+        return True  # GPUs are hidden from now on, or no longer: see `hidden_gpus`
+    return setup_of(before, identity) != setup_of(after, identity)
+
+
+def _build_inputs(spec: ProcessorSpec) -> tuple[object, ...]:
+    """Return the values that determine the environment of a processor."""
+    source = spec.source
+    return spec.requirements, spec.container, source.kind, source.url, source.ref, source.commit
+
+
+def scratch_of(identity: Identity) -> Path:
+    """Return the folder for files written by executors; it is removed with the worker."""
+    return Path(identity.status).with_suffix(".scratch")
+
+
+def make_executor(
+    assignment: Assignment, identity: Identity, number: int, now: float
+) -> Executor | None:
+    """Start an executor and send its setup; None while too few GPUs are free for it.
+
+    Raises:
+        OSError: it cannot be started.
+        FlowError: this host does not allow the source of the code, or the user that it runs as; a secret
+            has no value, or cannot be decrypted here.
+    """
+    # Its agent checks this as well, but a changed source may need no other environment.
+    check_assignment(assignment, identity.allowed_sources)
+    spec = assignment.processor.spec
+    check_environment(spec, identity)
+    variables = executor_variables(assignment, identity.secret_keys)
+    if executor := spare_executor.take(spec, identity):
+        executor.number, executor.since = number, now
+        return _set_up_spare(executor, assignment, identity)
+    gpus = assign(Path(identity.status).parent, spec.resources.gpu, identity.token)
+    if gpus is None:
+        return None
+    env = variables.values | gpus.variables(is_contained=bool(spec.container.image))
+    try:
+        launch, scratch = _launcher(spec, identity, env)
+        executor = Executor(number, launch, now, spec.memory)
+    except BaseException:
+        gpus.release()
+        raise
+    executor.gpus = gpus
+    executor.mask = Mask(variables.secrets)
+    executor.send(Kind.SETUP, setup_of(assignment, identity) | {"scratch": scratch})
+    return executor
+
+
+def _set_up_spare(executor: Executor, assignment: Assignment, identity: Identity) -> Executor:
+    """Send the setup to an executor that was started before its folder existed."""
+    setup = setup_of(assignment, identity)
+    try:
+        scratch_of(identity).mkdir(exist_ok=True)
+    except OSError:
+        executor.close()
+        raise
+    executor.send(Kind.SETUP, setup | {"cwd": setup["cwd"] or setup["scratch"]})
+    return executor
+
+
+def _launcher(spec: ProcessorSpec, identity: Identity, env: dict[str, str]) -> tuple[Launch, str]:
+    """Return a function that starts an executor, and the folder that it may write to."""
+    user = find_user(spec.run_as, identity.allowed_users)
+    scratch = _shared_scratch(user, identity) if user else scratch_of(identity)
+    scratch.mkdir(exist_ok=True)
+    if spec.container.image:
+        return launcher(spec, identity, scratch, env), SCRATCH
+    launch = partial(spawn, identity.python, env=env, cwd=scratch, family=identity.token, user=user)
+    return lambda permits: launch(permits=permits), str(scratch)
+
+
+def _shared_scratch(user: OsUser, identity: Identity) -> Path:
+    """Let another user read what an executor needs, and return the folder that it may write to."""
+    needed = [identity.python, *(f"{folder}/module" for folder in identity.paths)]
+    share(Path(identity.cache), needed)
+    scratch = make_scratch(user, identity.token)
+    check_access(user, [*needed, str(PROGRAM), f"{scratch}/file"])
+    return scratch
+
+
+def tasks_of(head: dict[str, Any], assignment: Assignment | None) -> tuple[Task, ...]:
+    """Return the functions listed in a READY frame."""
+    processor = assignment.processor.name if assignment else ""
+    return tuple(
+        Task(
+            name=str(task["name"]),
+            processor=processor,
+            module=str(task.get("module") or ""),
+            arguments=tuple(
+                Argument(
+                    name=str(argument["name"]),
+                    position=int(argument["position"]),
+                    kind=str(argument["kind"]),
+                    has_default=bool(argument.get("has_default")),
+                )
+                for argument in task.get("arguments") or ()
+            ),
+            source=str(task.get("source") or ""),
+        )
+        for task in head.get("tasks") or ()
+    )
+
+
+def _folder(assignment: Assignment, identity: Identity) -> str:
+    source = assignment.processor.spec.source
+    if source.kind is SourceKind.COMMAND and not source.path:
+        return ""
+    if source.kind in (SourceKind.PATH, SourceKind.COMMAND):
+        return source.path
+    return identity.paths[0] if identity.paths else ""

@@ -1,0 +1,129 @@
+"""Memory usage of an executor and all its child processes.
+
+The kernel limits it where it lets the worker create control groups. Elsewhere the worker measures:
+counted are private memory and the proportional part of shared memory. Reserved address space and
+cached files do not count, since the kernel can reclaim them.
+"""
+
+from __future__ import annotations
+
+import time
+from contextlib import suppress
+from pathlib import Path
+from typing import Protocol
+
+from agentd.system.linux import children
+from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.call.routing import CallEnd
+from agentd.worker.executors.cgroups import limit_memory
+from agentd.worker.executors.outcomes import crashed
+from flowctl.clock import Clock
+from flowctl.model.calls.messages import Failure
+from flowctl.text.formatting import size
+
+_MAX_FILL_RATE = 10 << 30
+"""Bytes per second that a process can allocate at most."""
+_INTERVALS = 0.02, 0.5
+"""The shortest and the longest time between two measurements while a call runs."""
+_CPU_SHARE = 0.02
+"""Share of one core that measuring may use."""
+_REFUSED = 0.05
+"""Part of the limit that a call is assumed to have needed beyond it when the kernel ended it."""
+
+
+class Process(Protocol):
+    """An executor."""
+
+    @property
+    def pid(self) -> int:
+        """The process id; 0 while a container starts."""
+        ...
+
+
+class MemoryMonitor:
+    """Compares the memory of one executor with its limit; 0 means no limit."""
+
+    def __init__(self, process: Process, limit: int) -> None:
+        self._process, self.limit = process, limit
+        self.due = 0.0
+        """Time of the next measurement."""
+        # A container has a control group already, and no process yet.
+        self._group = limit_memory(process.pid, limit) if limit and process.pid else None
+        self._used = self._loaded = self._before = self._refused = 0
+        self._call: ActiveCall | None = None
+
+    def is_over(self, now: float, call: ActiveCall | None = None) -> bool:
+        """Measure; return whether the executor exceeds its limit while it runs `call`."""
+        if not self.limit:
+            return False
+        self._begin(call)
+        started = time.thread_time()
+        self._used = self._group.used() if self._group else used_by(self._process.pid, self.limit)
+        pause = max(
+            (self.limit - self._used) / _MAX_FILL_RATE, (time.thread_time() - started) / _CPU_SHARE
+        )
+        self.due = now + min(max(pause, _INTERVALS[0]), _INTERVALS[1])
+        return self._used > self.limit
+
+    def was_enforced(self, call: ActiveCall | None) -> bool:
+        """Return whether the kernel ended the executor during `call` because of its limit."""
+        if self._group is None or not self._group.has_exceeded():
+            return False
+        self._begin(call)
+        self._used, self._refused = self.limit, int(self.limit * _REFUSED)
+        return True
+
+    def close(self) -> None:
+        """Remove the control group of the executor, which has ended."""
+        if self._group:
+            self._group.remove()
+
+    def _begin(self, call: ActiveCall | None) -> None:
+        if call is not self._call:  # the last measurement is what earlier calls left
+            self._call, self._before = call, self._used
+
+    def mark_loaded(self) -> None:
+        """Record the last measurement as the memory of the loaded code."""
+        self._loaded = self._used
+
+    def reason(self) -> str:
+        """Return usage and limit as a message."""
+        return f"{size(self._used)} of memory in use, the limit (`memory`) is {size(self.limit)}"
+
+    def outcome(self, call: ActiveCall, clock: Clock) -> CallEnd:
+        """Return the outcome of the call that was running when the limit was exceeded.
+
+        If it would have fitted without the memory left by earlier calls, it is retried like a
+        call whose executor crashed.
+        """
+        outcome = crashed(call, 0, clock)
+        left = self._before - self._loaded
+        if self._used + self._refused - max(0, left) > self.limit:
+            outcome.failure = Failure(type="MemoryError", message=self.reason())
+        else:
+            message = f"{self.reason()}; earlier calls had left {size(left)}"
+            outcome.failure = Failure(type="memory", message=message)
+        return outcome
+
+
+def used_by(pid: int, limit: int) -> int:
+    """Return the bytes used by a process and its descendants.
+
+    Up to `limit`, shared pages may count for each of them, since the exact share is slow to read.
+    """
+    family = [pid]
+    for member in family:  # grows during the iteration
+        family += children(member)
+    used = sum(_sum(member, "status", b"RssAnon:", b"RssShmem:") for member in family)
+    if used > limit:
+        shares = [_sum(member, "smaps_rollup", b"Pss_Anon:", b"Pss_Shmem:") for member in family]
+        used = sum(shares) or used
+    return used
+
+
+def _sum(pid: int, file: str, *names: bytes) -> int:
+    """Return the sum of some lines of a file below /proc, in bytes."""
+    with suppress(OSError):
+        lines = Path(f"/proc/{pid}/{file}").read_bytes().splitlines()
+        return sum(int(line.split()[1]) << 10 for line in lines if line.startswith(names))
+    return 0

@@ -1,0 +1,176 @@
+"""Convert frames of an executor, or its exit, into the outcome of a call."""
+
+from __future__ import annotations
+
+import logging
+import signal
+from collections.abc import Sequence
+from typing import Any
+
+from agentd.execution.frames import Frame, Kind
+from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.call.emitted_events import emission
+from agentd.worker.call.routing import CallEnd, CallOutput
+from agentd.worker.call.transcript import Transcript
+from flowctl.clock import Clock
+from flowctl.model.calls.calls import Event
+from flowctl.model.calls.messages import Failure
+from flowctl.model.networks.flow import SourceKind
+
+log = logging.getLogger("call")
+
+MAX_YIELDED = 512 << 20
+"""Maximum bytes of the outputs of one call: the worker holds them all until it ends."""
+_OUTPUT = 256
+"""Overhead of an output in bytes."""
+
+
+def handle_frame(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd | None:
+    """Process a frame about a running call; return the outcome if the call has ended."""
+    if frame.kind is Kind.OUTPUT:
+        stream, omitted = str(frame.head.get("stream", "stdout")), frame.head.get("dropped") or 0
+        take_output(item, stream, frame.body.decode(errors="replace"), omitted)
+    elif frame.kind is Kind.YIELD:
+        item.outputs = item.outputs or []
+        item.outputs.append(
+            CallOutput(frame.body, str(frame.head["content_type"]), frame.head.get("plug"))
+        )
+        item.yielded += len(frame.body) + _OUTPUT
+    elif frame.kind is Kind.EMIT:
+        item.emitted.take(_emission(item, frame, clock))
+    elif frame.kind is Kind.DONE:
+        return done(item, frame, clock)
+    elif frame.kind is Kind.FAILED:
+        return _failed(item, frame.head, clock)
+    return None
+
+
+def done(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd:
+    """Return the outcome in a DONE frame."""
+    head, now = frame.head, clock.now()
+    outcome = CallEnd(item.started_at or now, now, float(head["duration"]), frame.body)
+    outcome.outputs = item.outputs
+    if item.transcript:
+        outcome.printed = _printed(item, is_killed=False)
+    if "content_type" in head:
+        outcome.content_type, outcome.routes = str(head["content_type"]), head.get("routes")
+        if head.get("generator"):
+            outcome.scatter, outcome.outputs = True, item.outputs or []
+    return outcome
+
+
+def crashed(item: ActiveCall, status: int, clock: Clock) -> CallEnd:
+    """Return the outcome of a call whose executor ended with exit status `status`."""
+    if status < 0:
+        name = signal.Signals(-status).name if -status in set(signal.Signals) else str(-status)
+        message = f"the executor was ended by {name}"
+    else:
+        message = f"the executor exited with {status} during the call"
+    return _ended(item, Failure(type="killed", message=message), clock)
+
+
+def timed_out(item: ActiveCall, limit: float, clock: Clock) -> CallEnd:
+    """Return the outcome of a call that ran longer than `limit` seconds."""
+    message = f"it ran longer than {limit:g} s"
+    if item.route.processor.spec.source.kind is SourceKind.COMMAND:
+        message += "; a program must flush its output after each answer (sed -u, jq --unbuffered)"
+    return _ended(item, Failure(type="timeout", message=message), clock)
+
+
+def too_many_outputs(item: ActiveCall, clock: Clock) -> CallEnd | None:
+    """Return a failure if the outputs of a call exceed the limit, else None."""
+    if item.yielded <= MAX_YIELDED:
+        return None
+    message = f"its {len(item.outputs or ())} outputs take more than {MAX_YIELDED >> 20} MiB"
+    return _ended(item, Failure(type="TooLarge", message=message), clock)
+
+
+def cancelled(item: ActiveCall, clock: Clock) -> CallEnd:
+    """Return the outcome of a cancelled call."""
+    return _ended(item, Failure(type="cancelled", message="cancelled by a user"), clock)
+
+
+def cut_short(item: ActiveCall, clock: Clock) -> CallEnd:
+    """Return the outcome of a call whose worker ended without waiting for it."""
+    failure = Failure(
+        type="interrupted", message="its worker was stopped before the call had ended"
+    )
+    return _ended(item, failure, clock)
+
+
+def log_idle_output(stream: str, text: str) -> None:
+    """Log what the code printed while no call ran."""
+    for line in text.splitlines():
+        log.info("%s", line, extra={"stream": stream})
+
+
+def take_output(item: ActiveCall, stream: str, text: str, omitted: int = 0) -> None:
+    """Store printed text for the record of a call, and log complete lines.
+
+    `omitted` is the number of characters that the executor left out before the text.
+    """
+    if item.transcript is None:
+        item.transcript = Transcript(item.mask)
+    if omitted:
+        _write_log(item, stream, item.transcript.omit(omitted))
+    _write_log(item, stream, item.transcript.take(stream, text))
+
+
+def _write_log(item: ActiveCall, stream: str, lines: Sequence[str]) -> None:
+    for line in lines:
+        log.info(
+            "%s",
+            line,
+            extra={
+                "call": item.message.id,
+                "run": item.message.run_id,
+                "socket": item.route.socket.name,
+                "stream": stream,
+            },
+        )
+
+
+def _emission(item: ActiveCall, frame: Frame, clock: Clock) -> Event:
+    place, channel = (item.route.network, item.route.socket.name), str(frame.head.get("channel"))
+    return emission(item.message, place, channel, frame.body, clock.now())
+
+
+def _failed(item: ActiveCall, head: dict[str, Any], clock: Clock) -> CallEnd:
+    failure = Failure(
+        type=str(head.get("type")),
+        message=item.mask.hide(_clean(head.get("message"))),
+        traceback=item.mask.hide(_clean(head.get("traceback"))),
+    )
+    outcome = _ended(item, failure, clock, duration=float(head.get("duration") or 0.0))
+    outcome.classes = tuple(map(str, head.get("classes") or ()))
+    outcome.retry_after = float(head.get("retry_after") or 0.0)
+    return outcome
+
+
+def _clean(text: object) -> str:
+    return str(text or "").replace("\x00", "\ufffd")
+
+
+def _ended(
+    item: ActiveCall, failure: Failure, clock: Clock, *, duration: float | None = None
+) -> CallEnd:
+    now = clock.now()
+    # Only the executor measures the duration: without it, the call was ended while it ran.
+    printed = _printed(item, is_killed=duration is None)
+    if duration is None:
+        duration = max(0.0, clock.monotonic() - item.started) if item.started else 0.0
+    return CallEnd(
+        started_at=item.started_at or now,
+        finished_at=now,
+        duration=duration,
+        failure=failure,
+        printed=printed,
+    )
+
+
+def _printed(item: ActiveCall, *, is_killed: bool) -> str:
+    """Log the last incomplete lines of a call that has ended, and return all that it printed."""
+    if not item.transcript:
+        return ""
+    _write_log(item, "stdout", item.transcript.finish(is_killed=is_killed))
+    return item.transcript.text()

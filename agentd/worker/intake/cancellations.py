@@ -1,0 +1,55 @@
+"""Calls, runs and canvases that were cancelled; their deliveries are dropped."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from agentd.worker.call.active_call import ActiveCall
+from flowctl.model.calls.canvas import read_pointer
+from flowctl.model.calls.messages import Message
+from flowctl.model.ids import CallId, alone
+
+Held = Mapping[tuple[CallId, int], ActiveCall]
+"""The calls that this worker holds, by ID and attempt."""
+
+
+class Cancellations:
+    """The ids of cancelled calls, runs and canvases; usually empty."""
+
+    def __init__(self) -> None:
+        self._ids: set[str] = set()
+        self._left: Held = {}
+        self.unconfirmed = 0
+        """The position in the order of cancellations that is not confirmed yet; 0 if there is none."""
+
+    def take(self, ids: Iterable[str]) -> None:
+        """Add ids."""
+        self._ids.update(ids)
+
+    def covers(self, message: Message) -> bool:
+        """Return whether a message is, or belongs to, one of them."""
+        if not self._ids:
+            return False
+        if message.run_id in self._ids or alone(message.id) in self._ids:
+            return True
+        pointer = read_pointer(message.canvas) if message.canvas else None
+        return pointer is not None and pointer.canvas in self._ids
+
+    def start(self, ids: Iterable[str], position: int, held: Held, *, is_all: bool = False) -> None:
+        """Add ids, and wait until the worker has released the cancelled calls that it holds now.
+
+        If these are all ids, forget the others.
+        """
+        if is_all:
+            self._ids.clear()
+        self.take(ids)
+        self._left = {key: item for key, item in held.items() if self.covers(item.message)}
+        self.unconfirmed = position
+
+    def confirmed(self, held: Held) -> int:
+        """Return the position to confirm once the worker has released all of these calls, else 0."""
+        self._left = {key: item for key, item in self._left.items() if held.get(key) is item}
+        if self._left:
+            return 0
+        position, self.unconfirmed = self.unconfirmed, 0
+        return position

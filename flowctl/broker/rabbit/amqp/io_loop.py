@@ -1,0 +1,218 @@
+"""The event loop on which pika runs: one thread at a time handles events, timers and calls.
+
+While the loop waits for events, other threads send their messages themselves (`turns`).
+"""
+
+from __future__ import annotations
+
+import select
+import selectors
+import socket
+from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from heapq import heapify, heappop, heappush
+from itertools import count
+
+from flowctl.clock import SystemClock
+from flowctl.process.turns import Turn
+
+LONGEST = 5.0
+"""Maximum seconds between two turns."""
+MAX_CANCELLED = 1000
+"""Cancelled timers that may stay in the heap."""
+_FAILED = select.EPOLLERR | select.EPOLLHUP
+
+
+class EventSelector:
+    """The methods of `select.epoll` for programs patched by gevent or eventlet, which delete it."""
+
+    def __init__(self) -> None:
+        self._selector = selectors.DefaultSelector()
+        self.unregister, self.close = self._selector.unregister, self._selector.close
+
+    def register(self, number: int, events: int) -> None:
+        """Wait for the events of a descriptor from the next `poll` on."""
+        self._selector.register(number, _convert(events, _TO_SELECTOR))
+
+    def modify(self, number: int, events: int) -> None:
+        """Change the events of a descriptor from the next `poll` on."""
+        self._selector.modify(number, _convert(events, _TO_SELECTOR))
+
+    def poll(self, seconds: float) -> list[tuple[int, int]]:
+        """Return descriptors with their events, after waiting for one."""
+        found = self._selector.select(seconds)
+        return [(key.fd, _convert(events, _FROM_SELECTOR)) for key, events in found]
+
+
+_TO_SELECTOR = (
+    (select.EPOLLIN, selectors.EVENT_READ),
+    (select.EPOLLOUT, selectors.EVENT_WRITE),
+)
+_FROM_SELECTOR = tuple((theirs, ours) for ours, theirs in _TO_SELECTOR)
+
+
+def _convert(events: int, table: tuple[tuple[int, int], ...]) -> int:
+    return sum(meaning for event, meaning in table if events & event)
+
+
+class Timer:
+    """A callback for later; None once it ran or was cancelled."""
+
+    __slots__ = ("callback",)
+
+    def __init__(self, callback: Callable[[], object]) -> None:
+        self.callback: Callable[[], object] | None = callback
+
+
+class IOLoop:
+    """The interface `AbstractSelectorIOLoop` of pika, and `call`."""
+
+    READ, WRITE, ERROR = select.EPOLLIN, select.EPOLLOUT, select.EPOLLERR
+
+    def __init__(self) -> None:
+        self._clock = SystemClock()
+        self._sees_changes = hasattr(select, "epoll")
+        """Whether a thread that waits for events sees what others register meanwhile."""
+        self._epoll: select.epoll | EventSelector = (
+            select.epoll() if self._sees_changes else EventSelector()
+        )
+        self._wake_out, self._wake_in = socket.socketpair()
+        self._handlers: dict[int, tuple[Callable[[int, int], object], int]] = {}
+        """Handler and awaited events by descriptor."""
+        self._callbacks: deque[Callable[[], object]] = deque()
+        self._timers: list[tuple[float, int, Timer]] = []
+        self._numbers = count()
+        self._cancelled = 0
+        self._turn = Turn(self._wake)
+        self._is_stopping = False
+        for end in (self._wake_out, self._wake_in):
+            end.setblocking(False)
+        self.add_handler(self._wake_out.fileno(), self._on_wake, self.READ)
+
+    @property
+    def descriptors(self) -> set[int]:
+        """The descriptors of all connections."""
+        return self._handlers.keys() - {self._wake_out.fileno()}
+
+    @property
+    def is_mine(self) -> bool:
+        """Whether the calling thread has the turn, and so must not wait for the loop."""
+        return self._turn.is_mine
+
+    def call(self, act: Callable[[], object]) -> None:
+        """Run `act` now if the loop waits for events, else soon in its thread; thread-safe.
+
+        Its exceptions are raised in the thread of the loop, which ends `start`.
+        """
+        if self._callbacks or not self._turn.borrow(partial(self._act, act)):
+            self.add_callback(act)
+
+    def _act(self, act: Callable[[], object]) -> None:
+        act()
+        if self._callbacks or self._turn.lasts_beyond(self._next_timer()):
+            self._wake()
+
+    def add_callback(self, callback: Callable[[], object]) -> None:
+        """Run `callback` soon in the thread of the loop; thread-safe."""
+        self._callbacks.append(callback)
+        if not self.is_mine:
+            self._wake()
+
+    def start(self) -> None:
+        """Run until `stop`; an exception of a callback ends it, too, and it may be started again."""
+        self._turn.take()
+        try:
+            while not self._is_stopping:
+                self._run_once()
+        finally:
+            self._is_stopping = False
+            self._turn.give()
+
+    def stop(self) -> None:
+        """End `start` after the present turn."""
+        self._is_stopping = True
+        self._wake()
+
+    def close(self) -> None:
+        """Release all resources; later calls have no effect."""
+        self._handlers.clear()  # the descriptors are free for others, and a fork severs `descriptors`
+        self._epoll.close()
+        self._wake_out.close()
+        self._wake_in.close()
+
+    def abandon(self) -> None:
+        """Run nothing any more: a forked child does not have the thread of the loop."""
+        self._turn = Turn(self._wake)
+        self._handlers.clear()  # as in `close`: the child may fork, too
+        self._wake_in.close()
+
+    def call_later(self, delay: float, callback: Callable[[], object]) -> Timer:
+        """Run `callback` after `delay` seconds; only in a thread that has the turn."""
+        timer = Timer(callback)
+        heappush(self._timers, (self._clock.monotonic() + delay, next(self._numbers), timer))
+        return timer
+
+    def remove_timeout(self, timer: Timer) -> None:
+        """Cancel a timer."""
+        if timer.callback is None:
+            return
+        timer.callback = None
+        self._cancelled += 1
+        if self._cancelled > max(MAX_CANCELLED, len(self._timers) // 2):
+            self._timers = [entry for entry in self._timers if entry[2].callback is not None]
+            heapify(self._timers)
+            self._cancelled = 0
+
+    def add_handler(self, number: int, handler: Callable[[int, int], object], events: int) -> None:
+        """Call `handler` with the descriptor and its events from now on."""
+        self._handlers[number] = handler, events
+        self._epoll.register(number, events)
+
+    def update_handler(self, number: int, events: int) -> None:
+        """Change the events of a descriptor."""
+        self._handlers[number] = self._handlers[number][0], events
+        self._epoll.modify(number, events)
+
+    def remove_handler(self, number: int) -> None:
+        """Ignore a descriptor from now on."""
+        del self._handlers[number]
+        with suppress(OSError):  # it was closed
+            self._epoll.unregister(number)
+
+    def _run_once(self) -> None:
+        for number, events in self._wait():
+            # An earlier handler may have changed what is awaited.
+            handler, awaited = self._handlers.get(number, (None, 0))
+            if events & _FAILED:
+                events = awaited  # the next read or write raises the error
+            if handler is not None and events & awaited:
+                handler(number, events & awaited)
+        for _ in range(len(self._callbacks)):
+            self._callbacks.popleft()()
+        now = self._clock.monotonic()
+        while self._next_timer() <= now:
+            timer = heappop(self._timers)[2]
+            callback, timer.callback = timer.callback, None
+            if callback is None:
+                self._cancelled -= 1
+            else:
+                callback()
+
+    def _wait(self) -> list[tuple[int, int]]:
+        """Return the next events; other threads may act meanwhile."""
+        now = self._clock.monotonic()
+        until = now if self._callbacks else min(now + LONGEST, self._next_timer())
+        wait = partial(self._epoll.poll, max(0.0, until - now))
+        return self._turn.lend(wait, until if self._sees_changes else 0.0)
+
+    def _next_timer(self) -> float:
+        return self._timers[0][0] if self._timers else float("inf")
+
+    def _wake(self) -> None:
+        with suppress(OSError):  # full: it wakes up anyway; closed: nothing is left to do
+            self._wake_in.send(b"\0")
+
+    def _on_wake(self, _number: int, _events: int) -> None:
+        self._wake_out.recv(4096)

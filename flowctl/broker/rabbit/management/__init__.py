@@ -1,0 +1,1 @@
+"""Users, permissions and policies, through the management API of RabbitMQ."""

@@ -1,0 +1,283 @@
+"""Users and policies of RabbitMQ, accessed over its HTTP API (https://www.rabbitmq.com/docs/management)."""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import Iterable
+from http import HTTPStatus
+from typing import Any
+from urllib.parse import quote, unquote, urlencode, urlsplit
+
+from msgspec import Struct
+
+from flowctl import decoding
+from flowctl.broker.rabbit.address import tls_context
+from flowctl.broker.rabbit.arguments import UNTRUSTED, network_exchange
+from flowctl.broker.rabbit.management.permissions import RESERVED, permissions_of
+from flowctl.broker.rabbit.management.policies import QueuePolicy, policy_of
+from flowctl.config.addresses import nodes_of
+from flowctl.errors import BrokerDenied, BrokerUnavailable, Conflict, InvalidInput, NotFound
+from flowctl.model.cluster.access import Account
+from flowctl.portable import http_exchange, json_values
+
+PORTS = {"amqp": ("http", 15672), "amqps": ("https", 15671)}
+TIMEOUT = 20.0
+_MARK = "flowctl"
+"""A tag of the users that flowctl created: it changes no others."""
+_ADMINISTRATOR = "administrator"
+_OWN = "flowctl."
+"""The beginning of the names of all exchanges of flowctl."""
+
+
+class SavedUser(Struct, frozen=True):
+    """A user and its permissions as returned by the server, to restore them."""
+
+    user: dict[str, Any]
+    permissions: dict[str, Any] | None
+
+
+class RabbitAccounts:
+    """The users of a server and their permissions in one virtual host."""
+
+    def __init__(self, broker: str, address: str = "", timeout: float = TIMEOUT) -> None:
+        """`broker` is its AMQP URL; `address` that of the HTTP API, by default on the same hosts.
+
+        Both may contain a user and a password; those of the AMQP URL are the default.
+        """
+        amqp, http = urlsplit(nodes_of(broker)[0]), urlsplit(address)
+        self._base, *self._others = map(_default_address, nodes_of(broker))
+        if address:
+            self._others = []
+            self._base = http._replace(netloc=http.netloc.rpartition("@")[2]).geturl().rstrip("/")
+        giver = http if http.username else amqp
+        self._user = unquote(giver.username or "guest")
+        self._timeout = timeout
+        self._vhost = unquote(amqp.path[1:]) or "/"
+        login = http_exchange.basic(self._user, unquote(giver.password or "guest"))
+        self._headers = {"Authorization": login, "Content-Type": "application/json"}
+        self._tls = tls_context(broker) if self._base.startswith("https:") else None
+
+    def check(self) -> None:
+        """Check that users can be changed.
+
+        Raises:
+            BrokerUnavailable: the API does not answer.
+            BrokerDenied: this user is not an administrator.
+        """
+        if _ADMINISTRATOR not in _tags(self._ask("GET", "whoami") or {}):
+            raise self._denied("is not an administrator")
+
+    def save(self, name: str) -> SavedUser | None:
+        """Return the present state of a user for `restore`; None if there is none.
+
+        Raises:
+            Conflict: flowctl did not create it, or an installation in another virtual host uses it.
+        """
+        user = self._ask("GET", "users", name)
+        if user is None:
+            return None
+        if _MARK not in _tags(user):
+            raise Conflict(
+                f"RabbitMQ already has a user {name} that flowctl did not create",
+                remedy=f"choose another name, or delete the user: rabbitmqctl delete_user {name}",
+            )
+        if other := self.other_installation(name):
+            raise Conflict(
+                f"RabbitMQ user {name} belongs to the installation in virtual host {other}",
+                remedy="add an account with another name; if that installation is no longer in use: "
+                f"rabbitmqctl clear_permissions -p {other} {name}",
+            )
+        return SavedUser(user, self._ask("GET", "permissions", self._vhost, name))
+
+    def other_installation(self, name: str) -> str:
+        """Return the virtual host of another installation of flowctl that a user serves; else empty."""
+        hosts = sorted(row["vhost"] for row in self._ask("GET", "users", name, "permissions") or [])
+
+        def has_flowctl(host: str) -> bool:
+            exchanges = self._ask("GET", "exchanges", host, columns="name", disable_stats="true")
+            return any(row["name"].startswith(_OWN) for row in exchanges or [])
+
+        # Without permissions here it was created for another, even if that has no network yet.
+        others = (host for host in hosts if host != self._vhost)
+        return next((host for host in others if self._vhost not in hosts or has_flowctl(host)), "")
+
+    def remove(self, name: str) -> str:
+        """Delete a user; if another installation uses it, only revoke its permissions and return that one.
+
+        Raises:
+            Conflict: flowctl did not create it.
+        """
+        if other := self.other_installation(name):
+            self._ask("DELETE", "permissions", self._vhost, name)
+        elif self.save(name):
+            self.delete(name)
+        return other
+
+    def restore(self, name: str, saved: SavedUser | None) -> None:
+        """Restore the state of a user that `save` returned."""
+        if saved is None:
+            self.delete(name)
+            return
+        self._put_user(name, _login(saved.user), _tags(saved.user))
+        if saved.permissions is not None:
+            self._permit(name, **{key: saved.permissions[key] for key in _PATTERNS})
+
+    def put(self, account: Account, password: str = "") -> None:
+        """Create or change a user; without a `password` it keeps the present one.
+
+        Raises:
+            InvalidInput: an account cannot be limited to one of its networks.
+        """
+        if reserved := RESERVED.intersection(account.networks):
+            raise InvalidInput(f"an account cannot be limited to network {min(reserved)}")
+        for network in account.networks:
+            exchange = network_exchange(network)
+            self._ask("PUT", "exchanges", self._vhost, exchange, json=_DIRECT)
+        granted = permissions_of(account)
+        login = (
+            {"password": password}
+            if password
+            else _login(self._ask("GET", "users", account.name) or {})
+        )
+        tags = [_MARK, *([_ADMINISTRATOR] if granted.is_administrator else [])]
+        self._put_user(account.name, login, tags)
+        self._permit(account.name, **{key: getattr(granted, key) for key in _PATTERNS})
+
+    def outdated(self, accounts: Iterable[Account]) -> list[str]:
+        """Return the accounts that have other permissions here than they should; those without any are omitted."""
+        rows = self._ask("GET", "vhosts", self._vhost, "permissions") or []
+        present = {row["user"]: [row[key] for key in _PATTERNS] for row in rows}
+        return [
+            account.name
+            for account in accounts
+            if account.name in present
+            and present[account.name]
+            != [getattr(permissions_of(account), key) for key in _PATTERNS]
+        ]
+
+    def tags_of(self, name: str) -> list[str]:
+        """Return the tags of any user.
+
+        Raises:
+            NotFound: the server does not store it, as with users of LDAP.
+        """
+        user = self._ask("GET", "users", name)
+        if user is None:
+            raise NotFound("RabbitMQ user", name, remedy="rabbitmqctl list_users")
+        return _tags(user)
+
+    def set_password(self, name: str, password: str) -> None:
+        """Set the password of any user; its tags, permissions and connections stay."""
+        self._put_user(name, {"password": password}, self.tags_of(name))
+
+    def delete(self, name: str) -> None:
+        """Delete a user, if there is one; the server closes its connections."""
+        self._ask("DELETE", "users", name)
+
+    def disconnect(self, name: str) -> None:
+        """Close all connections of a user: channels keep the permissions that they have checked."""
+        self._ask("DELETE", "connections", "username", name)
+
+    def foreign(self) -> tuple[list[str], list[str]]:
+        """Return the queues and the exchanges of other applications in the virtual host."""
+
+        def listed(kind: str, columns: str) -> list[dict[str, str]]:
+            return self._ask("GET", kind, self._vhost, columns=columns, disable_stats="true") or []
+
+        queues, exchanges = listed("queues", "name"), listed("exchanges", "name")
+        # flowctl binds each of its queues to its exchanges; this also finds those of deleted networks.
+        bindings = listed("bindings", "source,destination")
+        own = {row["destination"] for row in bindings if row["source"].startswith(_OWN)}
+        names = [row["name"] for row in exchanges if row["name"]]
+        return (
+            [row["name"] for row in queues if row["name"] not in own],
+            [name for name in names if not name.startswith((_OWN, "amq."))],
+        )
+
+    def policies(self) -> list[QueuePolicy]:
+        """Return each queue with the policies that apply to it."""
+        # The policies that the server reports for a queue are statistics, which may be late or disabled.
+        kinds = [
+            self._ask("GET", kind, self._vhost) or [] for kind in ("policies", "operator-policies")
+        ]
+        if not any(kinds):
+            return []
+        rows = self._ask(
+            "GET", "queues", self._vhost, columns="name,arguments", disable_stats="true"
+        )
+        return [policy_of(row["name"], row.get("arguments") or {}, *kinds) for row in rows or []]
+
+    def limits(self) -> dict[str, int]:
+        """Return the limits of the virtual host, such as `max-queues`."""
+        rows = self._ask("GET", "vhost-limits", self._vhost) or []
+        return {name: value for row in rows for name, value in row["value"].items() if value >= 0}
+
+    def _put_user(self, name: str, login: dict[str, str], tags: list[str]) -> None:
+        self._ask("PUT", "users", name, json={**login, "tags": ",".join(tags)})
+
+    def _permit(self, name: str, **patterns: str) -> None:
+        self._ask("PUT", "permissions", self._vhost, name, json=patterns)
+
+    def _ask(
+        self, method: str, *path: str, json: dict[str, Any] | None = None, **query: str
+    ) -> Any:
+        """Send a request and return the answer; None if the object does not exist."""
+        address = "/".join([self._base, "api", *(quote(part, safe="") for part in path)])
+        url = f"{address}?{urlencode(query)}"
+        body = None if json is None else json_values.dump(json).encode()
+        try:
+            answer = http_exchange.exchange(
+                method, url, self._headers, body, self._timeout, self._tls
+            )
+        except (http_exchange.NoResponse, ValueError) as error:
+            if isinstance(error.__cause__, ssl.SSLError):
+                raise BrokerUnavailable(
+                    f"no secure connection to the management API of RabbitMQ at {self._base}: {error}",
+                    remedy=UNTRUSTED,
+                ) from error
+            if self._others:  # all requests may be repeated
+                self._base = self._others.pop(0)
+                return self._ask(method, *path, json=json, **query)
+            raise BrokerUnavailable(
+                f"the management API of RabbitMQ does not answer at {self._base}",
+                remedy="run `rabbitmq-plugins enable rabbitmq_management` on its host, "
+                "or give the address with --management",
+            ) from error
+        if answer.status == HTTPStatus.NOT_FOUND and method != "PUT":
+            return None
+        if answer.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
+            raise self._denied("was refused")
+        text = answer.body.decode(errors="replace")
+        if answer.status >= HTTPStatus.MULTIPLE_CHOICES:
+            raise BrokerUnavailable(
+                f"{method} {address}: RabbitMQ returned {answer.status}: "
+                + answer.headers.get("Location", text[:200])
+            )
+        return decoding.decode(text, Any) if text else {}
+
+    def _denied(self, why: str) -> BrokerDenied:
+        return BrokerDenied(
+            f"user {self._user} {why} by the management API of RabbitMQ at {self._base}",
+            remedy=f"use the URL of an administrator, or: rabbitmqctl set_user_tags {self._user} administrator",
+        )
+
+
+_DIRECT = {"type": "direct", "durable": True}
+_PATTERNS = ("configure", "write", "read")
+
+
+def _default_address(node: str) -> str:
+    amqp = urlsplit(node)
+    scheme, port = PORTS[amqp.scheme]
+    host = f"[{amqp.hostname}]" if ":" in (amqp.hostname or "") else amqp.hostname
+    return f"{scheme}://{host or 'localhost'}:{port}"
+
+
+def _login(user: dict[str, Any]) -> dict[str, str]:
+    return {key: user[key] for key in ("password_hash", "hashing_algorithm") if key in user}
+
+
+def _tags(user: dict[str, Any]) -> list[str]:
+    """Return the tags of a user; before RabbitMQ 3.9 they are a text with commas."""
+    tags = user.get("tags", [])
+    return tags.split(",") if isinstance(tags, str) else tags

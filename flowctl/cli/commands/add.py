@@ -1,0 +1,317 @@
+"""`add`: add one object, with the checks of a recipe."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+from msgspec.structs import replace
+
+from flowctl.cli.commands.recipe import warn
+from flowctl.cli.frame.completion import complete_agent, complete_processor, complete_socket
+from flowctl.cli.frame.kinds import KindGroup
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.options import (
+    CodeFile,
+    Cron,
+    Interval,
+    Module,
+    Schemas,
+    canvas_of,
+    field_options,
+    schedule_of,
+    schemas_of,
+    with_given,
+)
+from flowctl.cli.frame.output import say, show_done
+from flowctl.cli.frame.session import Session, read_code, session_of
+from flowctl.errors import Conflict, InvalidInput
+from flowctl.model.calls.canvas import CanvasKeys
+from flowctl.model.networks.flow import (
+    DeploymentSpec,
+    PlugKind,
+    PlugSpec,
+    ProcessorSpec,
+    SocketSpec,
+    Source,
+    SourceKind,
+)
+from flowctl.model.networks.naming import plug_name
+from flowctl.model.networks.nodes import SOURCELESS, ProcessorType
+from flowctl.model.states import GONE
+from flowctl.model.synonyms import option
+from flowctl.recipe.load.build import default_module
+from flowctl.recipe.load.nodes import no_source
+from flowctl.services.cluster import fleet, processors
+from flowctl.services.control import Control
+from flowctl.services.networks import network_edits
+from flowctl.services.object_names import the_network
+
+app = command_app(group=True, cls=KindGroup)
+
+Type = Annotated[
+    ProcessorType, typer.Option("--type", help="See `flowctl explain processors.type`.")
+]
+Folder = Annotated[
+    str, typer.Option("--path", help="Folder that contains the module (default: the current one).")
+]
+Repository = Annotated[
+    str, typer.Option("-g", "--git", help="URL of the git repository that contains the module.")
+]
+Program = Annotated[
+    str,
+    typer.Option(
+        "--command",
+        help="Program to run instead of Python; reads and writes one JSON line per call.",
+    ),
+]
+First = Annotated[
+    list[str] | None,
+    typer.Option("--socket", help="Socket to add, as NAME or NAME=TASK (repeatable)."),
+]
+
+
+@app.command(
+    name="processor",
+    epilog=(
+        "flowctl add processor price --module shop.price --socket total\n"
+        "flowctl add processor parse --git https://git.example.org/shop.git --module shop.parse"
+    ),
+)
+@field_options(
+    ProcessorSpec,
+    "cpus retry_max retry_backoff retry_on timeout requirements env host description socket type_"
+    " steps final size errors",
+    CanvasKeys,
+    is_new=True,
+)
+def processor(
+    ctx: typer.Context,
+    name: Annotated[str, typer.Argument(metavar="NAME", help="Name of the new processor.")],
+    module: Module = "",
+    path: Folder = "",
+    git: Repository = "",
+    ref: Annotated[
+        str, typer.Option("--ref", help="Branch, tag or commit of the repository.")
+    ] = "",
+    code: CodeFile = "",
+    command: Program = "",
+    socket: First = None,
+    type_: Type = ProcessorType.TASK,
+    **given: Any,
+) -> None:
+    """Add a processor."""
+    session = session_of(ctx)
+    spec = ProcessorSpec(
+        name=name,
+        type=type_,
+        source=_source(
+            name, type_, module or "", path=path, git=git, ref=ref, code=code, command=command
+        ),
+    )
+    spec = with_given(spec, given, is_new=True)
+    sockets = sorted((_socket(item) for item in socket or []), key=lambda item: item.name)
+    spec = replace(
+        spec,
+        sockets=tuple(sockets),
+        canvas=canvas_of(spec, given),
+    )
+    with session.control() as control:
+        network = the_network(control)
+        _apply(session, control, network, network_edits.with_processor(spec), "processor", name)
+
+
+def _source(
+    name: str,
+    type_: ProcessorType,
+    module: str,
+    *,
+    path: str,
+    git: str,
+    ref: str,
+    code: str,
+    command: str,
+) -> Source:
+    given = [
+        word for word, value in (("--git", git), ("--code", code), ("--command", command)) if value
+    ]
+    if len(given) > 1:
+        raise InvalidInput(f"give one of {' and '.join(given)}")
+    if git:
+        return Source(kind=SourceKind.GIT, url=git, ref=ref, path=path, module=module)
+    if code:
+        return Source(
+            kind=SourceKind.CODE, code=read_code(code), module=module or default_module(name)
+        )
+    if command:
+        import shlex
+
+        folder = str(Path(path).absolute()) if path else ""
+        return Source(kind=SourceKind.COMMAND, command=tuple(shlex.split(command)), path=folder)
+    if not module and type_ in SOURCELESS:
+        return no_source(name)
+    if not module:
+        raise InvalidInput("no code given", remedy="add --module, --git, --code or --command")
+    return Source(kind=SourceKind.PATH, path=str(Path(path or ".").absolute()), module=module)
+
+
+def _socket(text: str) -> SocketSpec:
+    name, _, task = text.partition("=")
+    return SocketSpec(name=name, task=task)
+
+
+@app.command(
+    name="socket",
+    epilog=(
+        "flowctl add socket price.total --task compute_total\n"
+        "flowctl add socket price.refresh --interval 5m"
+    ),
+)
+@field_options(SocketSpec, "cron interval payload routes schema wait_all join_mode join_by_run")
+def socket(
+    ctx: typer.Context,
+    name: Annotated[
+        str,
+        typer.Argument(
+            metavar="PROCESSOR.SOCKET",
+            help="Name of the new socket.",
+            autocompletion=complete_processor,
+        ),
+    ],
+    cron: Cron = "",
+    interval: Interval = "",
+    payload: Annotated[
+        str, typer.Option("--payload", help="JSON that the schedule sends (default: null).")
+    ] = "",
+    schema: Schemas = None,
+    **given: Any,
+) -> None:
+    """Add a socket to a processor."""
+    session = session_of(ctx)
+    owner, dot, own = name.rpartition(".")
+    if not dot:
+        raise InvalidInput(f'invalid socket "{name}"', remedy="write PROCESSOR.SOCKET")
+    schedule = schedule_of(cron, interval, payload)
+    spec = SocketSpec(name=own, schedule=schedule, schemas=schemas_of(schema or []))
+    spec = with_given(spec, given, is_new=True)
+    with session.control() as control:
+        found = processors.find(control, owner)
+        change = network_edits.with_socket(found.name, spec)
+        _apply(session, control, found.network, change, "socket", f"{found.name}.{own}")
+
+
+@app.command(
+    name="plug",
+    epilog=(
+        "flowctl add plug parse.order price.total\n"
+        "flowctl add plug price.total report.failure --on-error"
+    ),
+)
+@field_options(PlugSpec, "on_error on_reject route gather name allow_cycle")
+def plug(
+    ctx: typer.Context,
+    source: Annotated[
+        str,
+        typer.Argument(metavar="SOURCE", help="Socket that sends.", autocompletion=complete_socket),
+    ],
+    target: Annotated[
+        str,
+        typer.Argument(
+            metavar="TARGET", help="Socket that receives.", autocompletion=complete_socket
+        ),
+    ],
+    on_error: Annotated[
+        bool, typer.Option("--on-error", help="Forward failures instead of results.")
+    ] = False,
+    on_reject: Annotated[
+        bool, typer.Option("--on-reject", help="Forward values that a gate rejects.")
+    ] = False,
+    **given: Any,
+) -> None:
+    """Connect a socket to another: its results become the input of the target."""
+    session = session_of(ctx)
+    if on_error and on_reject:
+        raise InvalidInput("give --on-error or --on-reject, not both")
+    kind = PlugKind.REJECT if on_reject else PlugKind.RESULT
+    spec = PlugSpec(source=source, target=target, kind=PlugKind.ERROR if on_error else kind)
+    spec = with_given(spec, given)
+    with session.control() as control:
+        network = the_network(control)
+        _apply(session, control, network, network_edits.with_plug(spec), "plug", plug_name(spec))
+
+
+@app.command(name="deployment", epilog="flowctl add deployment price --agent host1 --concurrency 2")
+def deployment(
+    ctx: typer.Context,
+    name: Annotated[
+        str,
+        typer.Argument(
+            metavar="PROCESSOR", help="Processor to pin.", autocompletion=complete_processor
+        ),
+    ],
+    agent: Annotated[
+        str, typer.Option("--agent", help="Agent to run on.", autocompletion=complete_agent)
+    ],
+    cpus: Annotated[
+        int, typer.Option("-c", *option("concurrency"), min=1, help="Concurrency on this agent.")
+    ] = 1,
+    own_name: Annotated[
+        str, typer.Option("-d", "--name", help="Name of the deployment (default: PROCESSOR.AGENT).")
+    ] = "",
+) -> None:
+    """Pin part of the concurrency of a processor to an agent."""
+    session = session_of(ctx)
+    with session.control() as control:
+        found = processors.find(control, name)
+        host = fleet.agent(control, agent)
+        wanted = own_name or f"{found.name}.{agent}"
+        spec = DeploymentSpec(name=wanted, processor=found.name, agent=agent, cpus=cpus)
+        _apply(
+            session,
+            control,
+            found.network,
+            network_edits.with_deployment(spec),
+            "deployment",
+            wanted,
+        )
+        if host.status in GONE:
+            say(session.flags, f"not running yet: {fleet.expected(host)}")
+
+
+@app.command(name="network", epilog="flowctl add network shop")
+def network(
+    ctx: typer.Context,
+    name: Annotated[str, typer.Argument(metavar="NAME", help="Name of the new network.")],
+) -> None:
+    """Add an empty network."""
+    session = session_of(ctx)
+    with session.control() as control:
+        planned = network_edits.edit(control, name, lambda spec: spec, may_create=True)
+        if not planned.changes.new:
+            raise Conflict(
+                f'network "{name}" already exists', remedy="use `flowctl apply` to change it"
+            )
+        network_edits.carry_out(control, planned)
+    _tell(session, "network", name, {})
+
+
+def _apply(
+    session: Session,
+    control: Control,
+    network: str,
+    change: network_edits.Edit,
+    kind: str,
+    name: str,
+) -> None:
+    planned = network_edits.carry_out(
+        control, network_edits.edit(control, network, change, may_create=True)
+    )
+    warn(session, [planned])
+    if planned.changes.new:
+        say(session.flags, f"network {network} created")
+    _tell(session, kind, name, {"network": network})
+
+
+def _tell(session: Session, kind: str, name: str, document: dict[str, Any]) -> None:
+    show_done(session.flags, kind, name, f"{kind} {name} added", document)

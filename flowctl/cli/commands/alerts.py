@@ -1,0 +1,76 @@
+"""`alerts`: active alerts and the alert rules."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from flowctl.cli.frame import exit_codes
+from flowctl.cli.frame.lazy import ListGroup, command_app
+from flowctl.cli.frame.output import emit, say, show_done, show_table
+from flowctl.cli.frame.parameters import Watch
+from flowctl.cli.frame.session import read_text, session_of
+from flowctl.cli.frame.watch import watch
+from flowctl.presenters import kinds
+from flowctl.render.cluster.alerts import rules as rules_view
+from flowctl.services.monitoring import alerts as service
+from flowctl.services.object_names import refuse_unknown
+from flowctl.text.formatting import plural
+
+app = command_app(cls=ListGroup)
+
+
+@app.command(name="ls", epilog=("flowctl alerts\nflowctl alerts ls --exit-code"))
+def ls(
+    ctx: typer.Context,
+    exit_code: Annotated[
+        bool, typer.Option("--exit-code", help="Exit with code 8 if there are active alerts.")
+    ] = False,
+    follow: Watch = False,
+) -> None:
+    """List active alerts; `flowctl listen --kind alert` streams new ones."""
+    session = session_of(ctx)
+    with session.control() as control:
+        refuse_unknown(control)  # alerts of hosts belong to no network
+        if follow:
+            watch(control, lambda: kinds.page(control, "alert"), session.flags)
+        table = kinds.page(control, "alert")
+        show_table(table, session.flags)
+    if exit_code and table.rows:
+        raise typer.Exit(exit_codes.UNHEALTHY)
+
+
+@app.command(name="rules", epilog=("flowctl alerts rules\nflowctl alerts rules --text"))
+def rules(
+    ctx: typer.Context,
+    text: Annotated[
+        bool, typer.Option("--text", help="Print the custom rules as TOML, to edit and set again.")
+    ] = False,
+) -> None:
+    """List the effective alert rules: the defaults, as changed by `flowctl alerts set`."""
+    session = session_of(ctx)
+    with session.control() as control:
+        if text:
+            emit(service.text(control))
+        else:
+            show_table(rules_view(service.rules(control), control.clock.now()), session.flags)
+
+
+@app.command(name="set", epilog="flowctl alerts set rules.toml")
+def set_(
+    ctx: typer.Context,
+    file: Annotated[
+        str, typer.Argument(metavar="FILE|-", help="TOML file with the rules; - reads stdin.")
+    ],
+) -> None:
+    """Replace the custom alert rules; an empty file restores the defaults."""
+    session = session_of(ctx)
+    wanted = read_text(file)
+    with session.control() as control:
+        found = service.write(control, wanted, "stdin" if file == "-" else file)
+    watched = [rule for rule in found if rule.enabled]
+    said = f"{plural(len(watched), 'rule')} enabled"
+    show_done(session.flags, "rules", "alerts", said, {"rules": [rule.name for rule in watched]})
+    if not watched:
+        say(session.flags, "all alert rules are disabled")

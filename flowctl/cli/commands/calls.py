@@ -1,0 +1,333 @@
+"""`call`, `send`, `result` and `trace`: make calls and read them."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from typing import Annotated
+
+import typer
+
+from flowctl.cli.frame import exit_codes, piping, timing
+from flowctl.cli.frame.completion import complete_call
+from flowctl.cli.frame.flags import OutputFormat
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.line_input import open_input
+from flowctl.cli.frame.output import (
+    emit,
+    emit_json,
+    item_writer,
+    say,
+    show_document,
+    show_items,
+    show_lines,
+    show_object,
+    show_rows,
+)
+from flowctl.cli.frame.parameters import SocketName, Timeout, seconds
+from flowctl.cli.frame.payloads import Form, form_of, read_payloads
+from flowctl.cli.frame.sending import Sender, send_lines
+from flowctl.cli.frame.session import Session, session_of
+from flowctl.cli.frame.streams import tell
+from flowctl.errors import CallFailed, InvalidInput, TimedOut
+from flowctl.model.calls.calls import Answer
+from flowctl.model.calls.canvas import Node
+from flowctl.model.calls.messages import Payload
+from flowctl.model.ids import CallId
+from flowctl.model.networks.flow import Socket
+from flowctl.render.basics.table import builtin
+from flowctl.render.calls.call_tables import body_value
+from flowctl.render.calls.traces import trace_document, trace_text
+from flowctl.services.calls import balancing, calls, canvases, queued, replays
+from flowctl.services.calls.replies import PendingCall, Requester
+from flowctl.services.calls.results import RecordedCall, recorded
+from flowctl.services.calls.stalled_calls import StallWatch
+from flowctl.services.control import Control
+from flowctl.text.formatting import harmless
+
+call_app = command_app()
+send_app = command_app()
+result_app = command_app()
+trace_app = command_app()
+
+Data = Annotated[
+    str | None,
+    typer.Argument(metavar="[DATA|-]", help="Input as JSON; - reads stdin (default: null)."),
+]
+Text = Annotated[bool, typer.Option("--text", help="Treat the input as text instead of JSON.")]
+Bytes = Annotated[bool, typer.Option("--bytes", help="Send the input as unmodified bytes.")]
+Arguments = Annotated[
+    list[str] | None,
+    typer.Option("--arg", metavar="NAME=JSON", help="Value of one argument (repeatable)."),
+]
+Each = Annotated[bool, typer.Option("--each", help="Make one call per line of the input.")]
+Key = Annotated[
+    str,
+    typer.Option("--key", help="Idempotency key: if it is already on record, nothing runs again."),
+]
+
+
+@call_app.command(
+    name="call",
+    epilog=(
+        "flowctl call price.total '{\"id\": 7}'\n"
+        "flowctl call 'parse.order | price.total' --timeout 30s"
+    ),
+)
+def call(
+    ctx: typer.Context,
+    socket: SocketName,
+    data: Data = None,
+    text: Text = False,
+    raw: Bytes = False,
+    arg: Arguments = None,
+    timeout: Timeout = "",
+    key: Key = "",
+    each: Each = False,
+    is_async: Annotated[
+        bool,
+        typer.Option("--async", help="Print the call ID without waiting; see `flowctl result`."),
+    ] = False,
+    is_timed: timing.IsTimed = False,
+) -> None:
+    """Call a socket, a function or a canvas, and print the result.
+
+    After --timeout, the call continues; `flowctl result` prints its result later.
+
+    SOCKET is PROCESSOR.SOCKET, function/MODULE.TASK or a canvas of sockets. In a canvas, a.x | b.y
+    is a pipeline and [a.x, b.y] runs both in parallel; funnel([a.x, b.y], c.z) sends the list of
+    their results to c.z, segment(a.x, 100) calls a.x for each 100 items of a list, and
+    a.x(limit=3) binds an argument.
+    """
+    session = session_of(ctx)
+    limit = seconds(timeout)
+    if is_timed and (each or is_async or canvases.written(socket)):
+        raise InvalidInput("--timing needs one socket and one call to wait for")
+    if each:
+        if arg:
+            raise InvalidInput("--each cannot be combined with --arg")
+        _call_each(session, socket, data, form=form_of(text, raw), limit=limit, key=key)
+        return
+    payloads = read_payloads(data, form=form_of(text, raw), arguments=arg or [])
+    if canvas := canvases.written(socket):
+        _call_canvas(session, canvas, payloads, limit, key=key, is_async=is_async)
+        return
+    with session.control(timeout=limit) as control:
+        target = piping.target_of(control, socket, key)
+        (chosen,) = balancing.balanced(control, target.sockets, 1)
+        ids = target.ids(range(len(payloads)))
+        if is_async:
+            calls.send(control, chosen, payloads, key=key, ids=ids)
+            _show_ids(session, [(call_id, chosen) for call_id in ids])
+            return
+        will_wait = calls.is_recorded(control, chosen)
+        times = timing.begin(control) if is_timed else None
+        pending = Requester(control).send(
+            chosen, payloads, key=key, ids=ids, times=times, will_wait=will_wait
+        )
+        answer = _await(session, control, pending, limit)
+        with timing.shown(control, times):
+            _print_answer(session, answer)
+
+
+def _call_canvas(
+    session: Session,
+    canvas: Node,
+    payloads: list[Payload],
+    limit: float,
+    *,
+    key: str,
+    is_async: bool,
+) -> None:
+    network = session.settings.network
+    _refuse_arguments(payloads)
+    with session.control(timeout=limit) as control:
+        if is_async:
+            _show_roots(session, canvases.send(control, canvas, payloads, network=network, key=key))
+            return
+        (pending,) = Requester(control).send_canvases(canvas, payloads, network=network, key=key)
+        _print_answer(session, _await(session, control, pending, limit))
+
+
+def _refuse_arguments(payloads: list[Payload]) -> None:
+    if any(payload.argument for payload in payloads):
+        raise InvalidInput(
+            "a canvas cannot be combined with --arg",
+            remedy="bind the argument in the canvas: a.x(limit=3) | b.y",
+        )
+
+
+def _show_roots(session: Session, ids: Sequence[CallId]) -> None:
+    """Print the IDs of canvas runs."""
+    show_items("sent", [{"id": call_id} for call_id in ids], session.flags)
+
+
+def _call_each(
+    session: Session, name: str, data: str | None, *, form: Form, limit: float, key: str
+) -> None:
+    with session.control() as control:
+        target = piping.target_of(control, name, key)
+        with piping.Results(session.flags) as results:
+            failed = piping.call_each(results, control, target, data, form=form, limit=limit)
+    if failed:
+        raise typer.Exit(exit_codes.FAILED)
+
+
+def _await(
+    session: Session,
+    control: Control,
+    pending: PendingCall,
+    limit: float,
+    stall: StallWatch | None = None,
+) -> Answer:
+    began = control.clock.monotonic()
+    told = ""
+
+    def tell(sentence: str) -> None:
+        nonlocal told
+        if stall:
+            stall.check_call(pending.ids[0])
+        if sentence != told and control.clock.monotonic() - began > 2:
+            told = sentence
+            say(session.flags, f"waiting: {sentence}")
+
+    try:
+        return pending.wait(control, limit or None, on_change=tell)
+    except TimedOut as error:
+        raise piping.late(error, pending) from error
+
+
+def _print_answer(session: Session, answer: Answer) -> None:
+    try:
+        calls.refuse_failed(answer)
+    except CallFailed:
+        if answer.failure and answer.failure.traceback:
+            tell(answer.failure.traceback.rstrip("\n") + "\n")
+        raise
+    _write(session, answer.content_type, answer.body or b"")
+
+
+def _write(session: Session, content_type: str, body: bytes) -> None:
+    """Write a result: text and bytes unmodified, JSON in the output format."""
+    if session.flags.output in (OutputFormat.YAML, OutputFormat.JSON):
+        show_document(body_value(content_type, body), session.flags)
+    elif session.flags.output is OutputFormat.CSV:
+        value = body_value(content_type, body)
+        show_rows(value if isinstance(value, list) else [value], session.flags)
+    elif sys.stdout.isatty():
+        emit(harmless(body.decode(errors="replace")).rstrip("\n") + "\n")
+    elif content_type == calls.JSON:
+        emit_json(body.decode(errors="replace").rstrip("\n") + "\n")
+    else:
+        sys.stdout.flush()
+        sys.stdout.buffer.write(body)
+        sys.stdout.buffer.flush()
+
+
+@send_app.command(
+    name="send",
+    epilog=("flowctl send price.total '{\"id\": 7}'\nflowctl send price.total - --each"),
+)
+def send(
+    ctx: typer.Context,
+    socket: SocketName,
+    data: Data = None,
+    text: Text = False,
+    raw: Bytes = False,
+    each: Each = False,
+    arg: Arguments = None,
+    key: Key = "",
+    delay: Annotated[
+        str, typer.Option("--delay", help="Delay the delivery, for example by 30s.")
+    ] = "",
+    broadcast: Annotated[
+        bool,
+        typer.Option("--broadcast", help="Send to every socket that runs function/MODULE.TASK."),
+    ] = False,
+) -> None:
+    """Send data to a socket, function/MODULE.TASK or a canvas, and print the call IDs.
+
+    The messages are stored durably before their IDs are printed. With --each, a file is checked before
+    anything is sent; lines of a pipe are sent as they arrive.
+    """
+    session, form, canvas = session_of(ctx), form_of(text, raw), canvases.written(socket)
+    is_streamed = each and not arg
+    payloads = [] if is_streamed else read_payloads(data, form=form, arguments=arg or [])
+    if canvas:
+        _refuse_arguments(payloads)
+    if canvas and (delay or broadcast):
+        raise InvalidInput("a canvas cannot be combined with --delay or --broadcast")
+    if broadcast and key:
+        raise InvalidInput("a broadcast takes no --key", remedy="send to each socket")
+    with session.control() as control, item_writer("sent", session.flags) as show:
+        sender = Sender(control, socket, canvas, show, key, seconds(delay), broadcast)
+        if is_streamed:
+            send_lines(sender, data, form)
+        else:
+            sender.send(payloads)
+
+
+def _show_ids(session: Session, sent: Sequence[tuple[str, Socket]]) -> None:
+    items = [{"id": call_id, "socket": target.name} for call_id, target in sent]
+    show_items("sent", items, session.flags)
+
+
+@result_app.command(name="result", epilog="flowctl result 3f9a1c --wait")
+def result(
+    ctx: typer.Context,
+    name: Annotated[
+        str,
+        typer.Argument(
+            metavar="CALL", help="Call ID; - reads IDs from stdin.", autocompletion=complete_call
+        ),
+    ],
+    wait: Annotated[bool, typer.Option("--wait", help="Wait until the call has ended.")] = False,
+    timeout: Timeout = "",
+) -> None:
+    """Print the result of a call, or of all call IDs on stdin, one per line."""
+    session = session_of(ctx)
+    limit = seconds(timeout)
+    with session.control(timeout=0.0 if name == "-" else limit) as control:
+
+        def answer_of(call_id: str) -> Answer:
+            if wait:
+                return _await(
+                    session, control, RecordedCall(CallId(call_id)), limit, StallWatch(control)
+                )
+            return recorded(control, queued.find(control, call_id).call)
+
+        if name != "-":
+            _print_answer(session, answer_of(name.removeprefix("call/")))
+            return
+        ids = piping.ids_of(piping.lines_of(open_input(None)))
+        with piping.Results(session.flags) as results:
+            failed = sum(results.print(answer_of(call_id)) for call_id in ids)
+        if failed:
+            raise typer.Exit(exit_codes.FAILED)
+
+
+@trace_app.command(name="trace", epilog="flowctl trace 3f9a1c")
+def trace(
+    ctx: typer.Context,
+    name: Annotated[
+        str,
+        typer.Argument(
+            metavar="RUN|CALL", help="ID of a run or call.", autocompletion=complete_call
+        ),
+    ],
+    ascii_only: Annotated[bool, typer.Option("--ascii", help="Use only ASCII characters.")] = False,
+) -> None:
+    """Show the calls of a run as a tree, with timings; each call is below its sender."""
+    session = session_of(ctx)
+    with session.control() as control:
+        found = queued.run(control, name.removeprefix("run/").removeprefix("call/"))
+        again = replays.of_run(control, found)
+    if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
+        emit(trace_text(found, ascii_only=ascii_only, again=again))
+    elif session.flags.output is OutputFormat.JSONL:
+        show_lines(map(builtin, found), session.flags)
+    elif session.flags.output is OutputFormat.CSV:
+        show_rows(trace_document(found)["calls"], session.flags)
+    else:
+        names = (f"call/{call.id}" for call in found)
+        show_object("trace", trace_document(found, again), session.flags, names)

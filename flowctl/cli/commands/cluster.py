@@ -1,0 +1,183 @@
+"""`up` and `down`: run the daemons on this machine without a service manager."""
+
+from __future__ import annotations
+
+import contextlib
+import signal
+import sys
+import threading
+from collections.abc import Callable
+from functools import partial
+from typing import Annotated
+
+import typer
+
+from flowctl.cli.frame import exit_codes
+from flowctl.cli.frame.flags import OutputFormat
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import say, show_object
+from flowctl.cli.frame.parameters import Interrupt
+from flowctl.cli.frame.session import Session, session_of
+from flowctl.errors import FlowError, Refused
+from flowctl.model.states import Desired
+from flowctl.model.synonyms import option
+from flowctl.render.basics.table import builtin
+from flowctl.services.cluster import fleet, running_calls
+from flowctl.services.control import Control
+from flowctl.services.hosts import local_daemons
+from flowctl.text.formatting import plural
+
+up_app = command_app()
+down_app = command_app()
+
+
+@up_app.command(name="up", epilog=("flowctl up\nflowctl up -d --agents 2"))
+def up(
+    ctx: typer.Context,
+    detach: Annotated[
+        bool, typer.Option("-d", "--detach", help="Run in the background; return when ready.")
+    ] = False,
+    agents: Annotated[
+        int | None,
+        typer.Option(
+            "--agents",
+            min=1,
+            max=100,
+            help="Number of agents; several are named a1, a2, ... (default: 1).",
+        ),
+    ] = None,
+    cpus: Annotated[
+        int,
+        typer.Option(
+            *option("slots"),
+            min=0,
+            help="Slots (concurrent calls) per agent; 0: one per core, at least 8.",
+        ),
+    ] = 0,
+) -> None:
+    """Start a scheduler and agents on this machine; Ctrl-C stops them.
+
+    With -d, daemons that already run are left alone and missing ones are started.
+    """
+    session = session_of(ctx)
+    settings = session.settings
+    several = tuple(f"a{number + 1}" for number in range(agents or 1))
+    names = several if len(several) > 1 else (settings.agent,)
+    with session.control(migrate=True) as control:
+        order = local_daemons.StartRequest(agents=names, cpus=cpus or local_daemons.offered())
+        local_daemons.check_same_options(settings.paths, names if agents else (), cpus)
+        local_daemons.recall(control, order, detached=detach)
+        members = local_daemons.start(settings, order, detached=detach)
+        try:
+            present = local_daemons.alive(settings.paths)
+            local_daemons.await_ready(control, present)
+            _tell_ready(session, present, "ready" if members else "already up")
+            _tell_drained(session, control, present)
+            if not detach:
+                _stay(members)
+        except BaseException:
+            if members:
+                _stop(session, control, members)
+            raise
+        if not detach:
+            _stop(session, control, members)
+
+
+def _tell_ready(session: Session, members: list[local_daemons.Member], how: str) -> None:
+    if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
+        agents = [member.name for member in members if member.program == "agentd"]
+        say(
+            session.flags,
+            f"{how}: a scheduler and {plural(len(agents), 'agent')} ({', '.join(agents)})",
+        )
+        say(session.flags, f"logs: {session.settings.paths.logs}")
+        say(session.flags, "next: flowctl apply RECIPE, flowctl status")
+    else:
+        names = (member.name for member in members)
+        show_object("up", {"members": builtin(members)}, session.flags, names)
+        sys.stdout.flush()
+
+
+def _tell_drained(session: Session, control: Control, members: list[local_daemons.Member]) -> None:
+    """Report drained agents: they run but receive no work."""
+    names = {member.name for member in members if member.program == "agentd"}
+    for agent in fleet.agents(control):
+        if agent.name in names and agent.requested_status is Desired.PAUSED:
+            say(
+                session.flags,
+                f"{fleet.expected(agent)} until you run: flowctl agent resume {agent.name}",
+            )
+
+
+def _stay(members: list[local_daemons.Member]) -> None:
+    """Wait for Ctrl-C or SIGTERM, or until a daemon exits."""
+    asked = threading.Event()
+    signal.signal(signal.SIGTERM, lambda *_: asked.set())
+    while not asked.wait(0.5):
+        for member in members:
+            local_daemons.reap(member)
+            if not local_daemons.is_alive(member):
+                raise Refused(
+                    f"{member.program} {member.name} exited: {local_daemons.last_words(member)}",
+                    remedy=f"read {member.log}",
+                )
+
+
+def _reporter(
+    session: Session, members: list[local_daemons.Member], remedy: str
+) -> Callable[[], None]:
+    """Return a function that prints the calls that these daemons wait for, whenever they change."""
+    agents, shown = [member.name for member in members if member.program == "agentd"], ""
+    is_readable = True
+
+    def report() -> None:
+        nonlocal shown, is_readable
+        if not is_readable:
+            return
+        try:
+            with session.control() as control:
+                calls = running_calls.describe(control, "agent", *agents)
+        except FlowError:  # daemons stop without their database, too
+            calls, is_readable = "running calls, if there are any", False
+        if calls and calls != shown:
+            say(session.flags, f"waiting for {calls}; to interrupt, {remedy}")
+        shown = calls
+
+    return report
+
+
+def _stop(session: Session, control: Control, members: list[local_daemons.Member]) -> None:
+    say(session.flags, "stopping after the running calls")
+    signal.signal(signal.SIGTERM, signal.SIG_IGN)
+    stop = partial(local_daemons.stop, session.settings.paths, members, control.clock)
+    try:
+        killed = stop(on_wait=_reporter(session, members, "press Ctrl-C"))
+    except KeyboardInterrupt:
+        killed = stop(force=True)
+    for member in killed:
+        say(session.flags, f"{member.program} {member.name} did not stop and was killed")
+
+
+@down_app.command(name="down", epilog="flowctl down")
+def down(ctx: typer.Context, force: Interrupt = False) -> None:
+    """Stop the daemons started by `flowctl up`; networks, queues and results are kept.
+
+    Running calls finish first, however long they take.
+    """
+    from flowctl.clock import SystemClock
+
+    session = session_of(ctx)
+    paths = session.settings.paths
+    members = local_daemons.alive(paths)
+    if not members:
+        with contextlib.suppress(OSError):  # the home may not exist
+            local_daemons.record_file(paths).unlink()
+        say(session.flags, "no daemons are running")
+        return
+    report = (lambda: None) if force else _reporter(session, members, "run: flowctl down --force")
+    killed = local_daemons.stop(paths, members, SystemClock(), force=force, on_wait=report)
+    names = ", ".join(member.name for member in members)
+    say(session.flags, f"stopped {names}")
+    if killed:
+        say(session.flags, f"{', '.join(item.name for item in killed)} killed after the time limit")
+        raise typer.Exit(exit_codes.PARTIAL)

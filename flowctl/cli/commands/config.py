@@ -1,0 +1,81 @@
+"""`config`, `info` and `version`: settings, paths and version of this installation."""
+
+from __future__ import annotations
+
+import dataclasses
+from typing import Any
+
+import typer
+
+import flowctl
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import emit, is_for_programs, show_object, show_table
+from flowctl.cli.frame.session import Session, session_of
+from flowctl.config.settings import DEFAULTS, redact
+from flowctl.render.basics.table import values_table
+
+app = command_app(group=True)
+info_app = command_app()
+version_app = command_app()
+
+
+@app.command(name="view", epilog="flowctl config view")
+def view(ctx: typer.Context) -> None:
+    """Show all settings with their values and sources."""
+    session = session_of(ctx)
+    rows = [
+        (name, _value(session, name), session.settings.origin[name])
+        for name in (*DEFAULTS, "context")
+    ]
+    show_table(values_table("settings", "setting value from", rows), session.flags)
+
+
+@app.command(name="path", epilog="flowctl config path")
+def path(ctx: typer.Context) -> None:
+    """Print the path of the configuration file."""
+    session = session_of(ctx)
+    file = str(session.settings.paths.config)
+    if is_for_programs(session.flags):
+        show_object("config", {"path": file}, session.flags, [file])
+    else:
+        emit(f"{file}\n")
+
+
+def _value(session: Session, name: str) -> str:
+    value = getattr(session.settings, name)
+    if isinstance(value, tuple):
+        return " ".join(map(redact, value))
+    return redact(str(value)) if name in ("state", "broker") else str(value)
+
+
+@info_app.command(name="info", epilog="flowctl info")
+def info(ctx: typer.Context) -> None:
+    """Show the paths and addresses in use."""
+    session = session_of(ctx)
+    settings = session.settings
+    rows = [
+        ("version", flowctl.__version__),
+        ("state", redact(settings.state)),
+        ("broker", redact(settings.broker)),
+        ("agent", settings.agent),
+        ("context", settings.context),
+        ("network", settings.network or "-"),
+        *((name, str(value)) for name, value in _paths(settings.paths).items()),
+    ]
+    show_table(values_table("info", "what value", rows), session.flags)
+
+
+def _paths(paths: Any) -> dict[str, Any]:
+    return {field.name: getattr(paths, field.name) for field in dataclasses.fields(paths)}
+
+
+@version_app.command(name="version", epilog="flowctl version")
+def version(ctx: typer.Context) -> None:
+    """Print the version."""
+    session = session_of(ctx)
+    if is_for_programs(session.flags):
+        show_object(
+            "version", {"flowctl": flowctl.__version__}, session.flags, [flowctl.__version__]
+        )
+    else:
+        emit(f"flowctl {flowctl.__version__}\n")

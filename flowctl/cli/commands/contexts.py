@@ -1,0 +1,211 @@
+"""`context`: manage named clusters and select the current one."""
+
+from __future__ import annotations
+
+import sys
+from typing import Annotated
+
+import typer
+from msgspec import structs
+
+from flowctl.cli.frame.completion import complete_context
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import say, show_done, show_sheet, show_table
+from flowctl.cli.frame.parameters import NoPrompt
+from flowctl.cli.frame.session import read_text, session_of
+from flowctl.config.contexts import DEFAULT, Context
+from flowctl.config.paths import expand
+from flowctl.config.settings import load, redact
+from flowctl.errors import InvalidInput
+from flowctl.render.basics.table import Column, Sheet, Table
+from flowctl.services.access import contexts
+from flowctl.text import texts
+
+app = command_app(group=True)
+
+Name = Annotated[
+    str,
+    typer.Argument(metavar="NAME", help="Name of the context.", autocompletion=complete_context),
+]
+
+
+@app.command(name="ls", epilog="flowctl context ls")
+def ls(ctx: typer.Context) -> None:
+    """List the contexts; a star marks the current one."""
+    session = session_of(ctx)
+    found = contexts.listed(session.settings)
+    current = session.settings.context
+    rows = tuple(
+        (
+            "*" if context.name == current else "",
+            context.name,
+            contexts.place(context),
+            context.network or "-",
+            "yes" if context.readonly else "-",
+            "yes" if context.production else "-",
+        )
+        for context in found
+    )
+    columns = (
+        Column("", key="current"),
+        Column("NAME", key="name"),
+        Column("PLACE"),
+        Column("NETWORK", key="network"),
+        Column("READ-ONLY", key="readonly"),
+        Column("PRODUCTION", key="production"),
+    )
+    items = tuple(
+        contexts.document(context) | {"current": context.name == current} for context in found
+    )
+    table = Table("contexts", columns, rows, items, tuple(context.name for context in found))
+    show_table(table, session.flags)
+
+
+@app.command(name="show", epilog="flowctl context show prod")
+def show(
+    ctx: typer.Context,
+    name: Annotated[
+        str,
+        typer.Argument(
+            metavar="[NAME]",
+            help="Name of the context (default: the current one).",
+            autocompletion=complete_context,
+        ),
+    ] = "",
+) -> None:
+    """Show a context, or the current one and where it was selected."""
+    session = session_of(ctx)
+    settings = session.settings
+    found = contexts.find(settings, name or settings.context)
+    said = contexts.document(found) | {"current": found.name == settings.context}
+    chosen = {} if name else {"chosen": settings.origin["context"]}
+    told = {**said, **chosen, "place": contexts.place(found)}
+    pairs = tuple((key.replace("_", " "), _word(value)) for key, value in told.items() if value)
+    show_sheet(Sheet("context", found.name, pairs, {**said, **chosen}), session.flags)
+
+
+def _word(value: object) -> str:
+    return "yes" if value is True else str(value)
+
+
+@app.command(name="use", epilog="flowctl context use prod")
+def use(ctx: typer.Context, name: Name) -> None:
+    """Set the default context; --context and FLOWCTL_CONTEXT override it."""
+    session = session_of(ctx)
+    contexts.use(session.settings, name)
+    show_done(session.flags, "context", name, f"switched to context {name}", {})
+    now = load()
+    if now.context != name:
+        say(session.flags, f"{now.origin['context']} still selects {now.context} here")
+
+
+@app.command(
+    name="add",
+    epilog=(
+        "flowctl context add test --home /srv/flowctl-test\n"
+        "flowctl context add prod --state @/run/secrets/state --broker @/run/secrets/broker --production"
+    ),
+)
+def add(
+    ctx: typer.Context,
+    name: Annotated[str, typer.Argument(metavar="NAME", help="Name of the context.")],
+    home: Annotated[str, typer.Option("--home", help="Home folder of a local cluster.")] = "",
+    state: Annotated[
+        str, typer.Option("--state", help="Database URL; @FILE or - reads it from a file or stdin.")
+    ] = "",
+    broker: Annotated[
+        str, typer.Option("--broker", help="Broker URL; @FILE or - reads it from a file or stdin.")
+    ] = "",
+    readonly: Annotated[
+        bool, typer.Option("--readonly", help="Reject all changes to the cluster.")
+    ] = False,
+    production: Annotated[
+        bool,
+        typer.Option(
+            "--production", help="Confirm destructive changes by typing the name of the context."
+        ),
+    ] = False,
+    theme: Annotated[
+        str, typer.Option("--theme", help="Theme of the cockpit in this context.")
+    ] = "",
+    replace: Annotated[
+        bool, typer.Option("--replace", help="Overwrite an existing context.")
+    ] = False,
+) -> None:
+    """Add a context to the configuration file; -n sets its default network.
+
+    URLs with passwords must be read from a file or stdin.
+    """
+    session = session_of(ctx)
+    if state == broker == "-":
+        raise InvalidInput("only one URL can be read from stdin", remedy="use @FILE for the other")
+    made = Context(
+        name=name,
+        home=_absolute(home),
+        state=_told(state, "state"),
+        broker=_told(broker, "broker"),
+        network=session.flags.network,
+        readonly=readonly,
+        production=production,
+        theme=theme,
+    )
+    contexts.add(session.settings, made, replace=replace)
+    show_done(session.flags, "context", name, f"context {name}: {contexts.place(made)}", {})
+    say(session.flags, f"to use it: flowctl context use {name}, or flowctl --context {name} ...")
+
+
+@app.command(
+    name="import",
+    epilog="flowctl context import\nflowctl context import ana.toml --name prod",
+)
+def import_(
+    ctx: typer.Context,
+    file: Annotated[
+        str, typer.Argument(metavar="[FILE]", help="File with the context; - reads stdin.")
+    ] = "-",
+    name: Annotated[str, typer.Option("--name", help="Name for the context on this machine.")] = "",
+    replace: Annotated[
+        bool, typer.Option("--replace", help="Overwrite an existing context.")
+    ] = False,
+) -> None:
+    """Import a context that `flowctl user add` printed."""
+    session = session_of(ctx)
+    if file == "-" and sys.stdin.isatty():
+        say(session.flags, "paste the context, then press Enter and Ctrl-D")
+        text = sys.stdin.read()
+    else:
+        text = read_text(file)
+    found = contexts.read(text, "stdin" if file == "-" else file)
+    if name and len(found) > 1:
+        raise InvalidInput(f"--name needs a single context, but {len(found)} were given")
+    for context in found:
+        added = structs.replace(context, name=name or context.name)
+        contexts.add(session.settings, added, replace=replace)
+        sentence = f"context {added.name}: {contexts.place(added)}"
+        show_done(session.flags, "context", added.name, sentence, {})
+        say(session.flags, f"to use it: flowctl context use {added.name}")
+
+
+@app.command(name="rm", epilog="flowctl context rm test")
+def rm(ctx: typer.Context, name: Name, _yes: NoPrompt = False) -> None:
+    """Remove a context from the configuration file; its cluster is not changed."""
+    session = session_of(ctx)
+    contexts.remove(session.settings, name)
+    sentence = f"context {name} removed; without a selection, {DEFAULT} is used"
+    show_done(session.flags, "context", name, sentence, {"done": "deleted"})
+
+
+def _absolute(home: str) -> str:
+    return str(expand(home).absolute()) if home else ""
+
+
+def _told(url: str, what: str) -> str:
+    """Return a URL; reject one with a password, since other users can read command lines."""
+    if url == "-":
+        return next(texts.lines(sys.stdin.buffer, texts.STDIN), "").strip()
+    if redact(url) != url:
+        raise InvalidInput(
+            f"the {what} URL contains a password, which other users can see on a command line",
+            remedy=f"use --{what} - to read it from stdin, or --{what} @FILE to read it from a file",
+        )
+    return url

@@ -1,0 +1,102 @@
+"""`copy`: copy processors and networks."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from flowctl.cli.commands.networks import await_network
+from flowctl.cli.frame.completion import complete_network, complete_processor
+from flowctl.cli.frame.kinds import KindGroup
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import say, show_done
+from flowctl.cli.frame.parameters import Timeout, Wait, seconds
+from flowctl.cli.frame.session import Session, session_of
+from flowctl.render.basics.table import builtin
+from flowctl.services.cluster import health
+from flowctl.services.editing import copies
+from flowctl.services.editing.copies import Copied
+from flowctl.text.formatting import first_of
+
+app = command_app(group=True, cls=KindGroup)
+
+
+@app.command(
+    name="processor",
+    epilog="flowctl copy processor price price2\nflowctl copy processor shop/price test/price",
+)
+def processor(
+    ctx: typer.Context,
+    name: Annotated[
+        str,
+        typer.Argument(
+            metavar="NAME", help="Processor to copy.", autocompletion=complete_processor
+        ),
+    ],
+    target: Annotated[
+        str, typer.Argument(metavar="NEW", help="Name of the copy, or NETWORK/NAME.")
+    ],
+    wait: Wait = False,
+    timeout: Timeout = "",
+) -> None:
+    """Copy a processor with its settings, sockets and the plugs between them.
+
+    Messages, recorded calls and the values of secrets are not copied.
+    """
+    session, limit = session_of(ctx), seconds(timeout)
+    with session.control(timeout=limit) as control:
+        made = copies.copy_processor(control, name, target)
+        _show(session, made, f"processor {name} copied to {made.network}/{made.name}")
+        if wait:
+            said = health.await_processors(
+                control,
+                [(made.network, made.name)],
+                timeout=limit,
+                on_change=lambda sentence: say(session.flags, f"waiting: {sentence}"),
+            )
+            say(session.flags, said)
+
+
+@app.command(name="network", epilog="flowctl copy network shop test --wait")
+def network(
+    ctx: typer.Context,
+    name: Annotated[
+        str,
+        typer.Argument(metavar="NAME", help="Network to copy.", autocompletion=complete_network),
+    ],
+    target: Annotated[str, typer.Argument(metavar="NEW", help="Name of the copy.")],
+    wait: Wait = False,
+    timeout: Timeout = "",
+) -> None:
+    """Copy a network with its processors, plugs and deployments.
+
+    Messages, recorded calls and the values of secrets are not copied.
+    """
+    session, limit = session_of(ctx), seconds(timeout)
+    with session.control(timeout=limit) as control:
+        made = copies.copy_network(control, name, target)
+        _show(session, made, f"network {name} copied to {target}")
+        if wait:
+            await_network(session, control, target, health.NOTHING_BEFORE, limit)
+
+
+def _show(session: Session, made: Copied, said: str) -> None:
+    kind, name = ("processor", made.name) if made.name else ("network", made.network)
+    show_done(session.flags, kind, name, said, builtin(made))
+    for old, new in made.plugs.items():
+        say(
+            session.flags,
+            f'plug {old} is called {new} in the copy: change plugs["{old}"] in its code',
+        )
+    if made.links:
+        say(session.flags, f"not copied, since they lead to other networks: {first_of(made.links)}")
+    for secret in made.missing_secrets:
+        say(session.flags, f"secret {secret} has no value: flowctl secret set {secret}")
+    if made.schedules:
+        first = f"{made.network}/{made.schedules[0]}"
+        what = first_of(made.schedules)
+        say(
+            session.flags,
+            f"scheduled from now on: {what}; to pause: flowctl schedule pause {first}",
+        )

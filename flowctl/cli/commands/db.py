@@ -1,0 +1,186 @@
+"""`db`: the state database as a whole."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import Annotated, BinaryIO
+
+import typer
+
+from flowctl.cli.frame.flags import Flags, OutputFormat
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import json_text, save, say, show_document, show_object
+from flowctl.cli.frame.parameters import Yes
+from flowctl.cli.frame.session import Session, session_of
+from flowctl.config.settings import redact
+from flowctl.errors import InvalidInput
+from flowctl.render.basics.table import VERSION, builtin
+from flowctl.services.control import Control, open_control
+from flowctl.services.hosts import distribution
+from flowctl.services.maintenance import database, missing_credentials
+from flowctl.text import texts
+from flowctl.text.formatting import plural
+
+app = command_app(group=True)
+
+
+@contextmanager
+def _as_it_is(session: Session) -> Iterator[Control]:
+    """Open the control without checking the schema version."""
+    if session.settings.state.startswith("sqlite:"):
+        session.settings.paths.make()
+    with open_control(session.settings, name="flowctl db") as control:
+        yield control
+
+
+@app.command(name="init", epilog="flowctl db init")
+def init(ctx: typer.Context) -> None:
+    """Create the database, or migrate an existing one."""
+    migrate(ctx)
+
+
+@app.command(name="migrate", epilog="flowctl db migrate")
+def migrate(ctx: typer.Context) -> None:
+    """Migrate the database schema to this version of flowctl."""
+    session = session_of(ctx)
+    with _as_it_is(session) as control:
+        done = database.migrate(control)
+    said = f"migrated: {', '.join(done)}" if done else "nothing to migrate"
+    _told(session.flags, said, {"migrated": done})
+    for other in distribution.conflicting_distributions():
+        say(
+            session.flags,
+            f'another package, "{other}", installs the same programs; run `flowctl doctor`',
+        )
+
+
+@app.command(name="check", epilog="flowctl db check")
+def check(ctx: typer.Context) -> None:
+    """Check the connection and the schema version of the database."""
+    session = session_of(ctx)
+    with _as_it_is(session) as control:
+        said = database.check(control)
+        found, wanted = control.store.schema()
+    _told(session.flags, f"{said}, schema {found}", {"schema": found, "wanted": wanted})
+
+
+@app.command(name="json", epilog="flowctl db json --out dump.json")
+def as_json(
+    ctx: typer.Context,
+    out: Annotated[str, typer.Option("--out", help="Write to this file instead of stdout.")] = "",
+) -> None:
+    """Print all tables as a JSON document for other programs; to back up or move them, use `dump`."""
+    session = session_of(ctx)
+    with session.control() as control:
+        document = {
+            "version": VERSION,
+            "kind": "database",
+            "tables": builtin(database.dump(control)),
+        }
+    if out:
+        save(out, json_text(document).encode())
+        say(session.flags, f"written to {out}")
+    else:
+        show_document(document, session.flags)
+
+
+@app.command(
+    name="dump",
+    epilog="flowctl db dump | gzip > flowctl.dump.gz\nflowctl db dump | flowctl --context servers db load",
+)
+def dump(
+    ctx: typer.Context,
+    out: Annotated[str, typer.Option("--out", help="Write to this file instead of stdout.")] = "",
+) -> None:
+    """Write all tables as a dump for `flowctl db load`.
+
+    The dump is a consistent snapshot, even while the cluster runs. Before you move a cluster, stop its
+    daemons, because later changes are not included. Neither are messages in queues, which the broker stores.
+    """
+    session = session_of(ctx)
+    if not out and sys.stdout.isatty():
+        raise InvalidInput("cannot write a dump to a terminal", remedy="add --out FILE, or pipe it")
+    with session.control() as control, _output(out) as stream:
+        rows = database.write_dump(control, stream.write)
+    say(session.flags, f"{rows:,} rows written{f' to {out}' if out else ''}")
+    say(
+        session.flags,
+        "waiting messages and dead letters are not included: use `flowctl backup` for them",
+    )
+
+
+@contextmanager
+def _output(out: str) -> Iterator[BinaryIO]:
+    """Open stdout, or a file that only its owner can read: it contains variables and payloads."""
+    if not out:
+        yield sys.stdout.buffer
+        return
+    try:
+        with os.fdopen(os.open(out, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as stream:
+            yield stream
+    except OSError as error:
+        raise InvalidInput(f"cannot write {out}: {error.strerror}") from error
+
+
+@app.command(name="load", epilog="flowctl db load flowctl.dump\nflowctl db load < flowctl.dump")
+def load(
+    ctx: typer.Context,
+    file: Annotated[str, typer.Argument(metavar="[FILE]", help="The dump; - for stdin.")] = "-",
+) -> None:
+    """Load a dump into an empty database, of SQLite or Postgres.
+
+    Everything is loaded or nothing. Stop the daemons of the old cluster first, so that only one
+    cluster runs its processors and schedules.
+    """
+    session = session_of(ctx)
+    if file == "-" and sys.stdin.isatty():
+        raise InvalidInput("nothing was piped in", remedy="name a file, or pipe a dump")
+    name = texts.STDIN if file == "-" else file
+    with (
+        _as_it_is(session) as control,
+        _input(file) as stream,
+        closing(texts.lines(stream, name)) as lines,
+    ):
+        rows = database.load_dump(control, lines, name)
+        missing = missing_credentials.warnings(control)
+    said = f"{sum(rows.values()):,} rows loaded: {plural(rows['network'], 'network')}, {plural(rows['call'], 'call')}"
+    _told(session.flags, said, {"loaded": rows})
+    for warning in missing:
+        say(session.flags, f"warning: {warning}")
+
+
+@contextmanager
+def _input(file: str) -> Iterator[BinaryIO]:
+    if file == "-":
+        yield sys.stdin.buffer
+        return
+    try:
+        with Path(file).open("rb") as stream:
+            yield stream
+    except OSError as error:
+        raise InvalidInput(f"cannot read {file}: {error.strerror}") from error
+
+
+@app.command(name="drop", epilog="flowctl db drop")
+def drop(ctx: typer.Context, yes: Yes = False) -> None:
+    """Delete all data: networks, agents, calls and results. Tables of other applications stay."""
+    session = session_of(ctx)
+    where = redact(session.settings.state)
+    session.confirm(f"Delete all data of flowctl in {where}?", yes=yes)
+    session.confirm("This cannot be undone. Continue?", yes=yes)
+    with _as_it_is(session) as control:
+        had_tables = control.store.schema()[0] > 0
+        database.drop(control)
+    result = "the tables of flowctl were deleted" if had_tables else "flowctl has no tables here"
+    _told(session.flags, f"{where}: {result}", {"dropped": where})
+
+
+def _told(flags: Flags, said: str, document: dict[str, object]) -> None:
+    if flags.output in (OutputFormat.TABLE, OutputFormat.WIDE, OutputFormat.NAME):
+        say(flags, said)
+    else:
+        show_object("database", document, flags)

@@ -1,0 +1,96 @@
+"""`delete`: delete objects after confirmation."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+from msgspec.structs import replace
+
+from flowctl.cli.frame.batch import for_each
+from flowctl.cli.frame.completion import complete_processor
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import is_for_programs, say, show_deleted, show_done
+from flowctl.cli.frame.parameters import Since, Targets, Yes, moment
+from flowctl.cli.frame.session import Session, session_of
+from flowctl.cli.frame.streams import tell
+from flowctl.errors import InvalidInput
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.render.basics.kinds import address
+from flowctl.render.networks.changes import plan_text
+from flowctl.services import deletions, operations
+from flowctl.services.calls import calls
+from flowctl.services.control import Control
+from flowctl.services.networks import recipes
+from flowctl.services.records import call_changes
+from flowctl.text.formatting import plural
+
+app = command_app()
+
+Purge = Annotated[bool, typer.Option("--purge", help="Delete waiting messages, too.")]
+Force = Annotated[
+    bool,
+    typer.Option(
+        "--force", help="Delete the object even if messages are waiting; they stay in their queues."
+    ),
+]
+
+
+@app.command(
+    name="delete", epilog=("flowctl delete processor price\nflowctl delete calls --before 30d")
+)
+def delete(
+    ctx: typer.Context,
+    what: Targets,
+    yes: Yes = False,
+    purge: Purge = False,
+    force: Force = False,
+    before: Annotated[
+        str, typer.Option("--before", help="calls: only those older than this, such as 7d.")
+    ] = "",
+    since: Since = "",
+    processor: Annotated[
+        str,
+        typer.Option(
+            "--processor",
+            help="calls: only those of this processor.",
+            autocompletion=complete_processor,
+        ),
+    ] = "",
+) -> None:
+    """Delete networks, processors, sockets, plugs, deployments, agents or recorded calls."""
+    session = session_of(ctx)
+    targets = address(what)
+    with session.control() as control:
+        if targets[0] == ("call", ""):
+            now = control.clock.now()
+            begin, end = moment(since, now), moment(before, now)
+            _delete_calls(
+                control, session, CallFilter(processor=processor, since=begin, until=end), yes=yes
+            )
+            return
+        for kind, name in targets:
+            if not name:
+                raise InvalidInput(f"which {kind}?", remedy=f"flowctl delete {kind} NAME")
+            operations.find("delete", kind)
+        by_name = {f"{kind}/{name}": (kind, name) for kind, name in targets}
+
+        def one(word: str) -> None:
+            deletion = deletions.prepare(control, *by_name[word], purge=purge, force=force)
+            if deletion.plan and not yes:
+                found = recipes.with_affected(control, deletion.plan)
+                tell(plan_text(found.changes, found.waiting, found.affected))
+            session.confirm(f"Delete {deletion.subject}?", yes=yes)
+            for sentence in deletion.carry_out():
+                say(session.flags, sentence)
+            if is_for_programs(session.flags):
+                show_done(session.flags, *by_name[word], "", {"done": "deleted"})
+
+        for_each(list(by_name), one)
+
+
+def _delete_calls(control: Control, session: Session, which: CallFilter, *, yes: bool) -> None:
+    wanted = replace(which, network=control.settings.network)
+    _, total = calls.page(control, wanted)
+    session.confirm(f"Delete {plural(total, 'recorded call')}?", yes=yes)
+    show_deleted(session.flags, "call", call_changes.delete(control, wanted))

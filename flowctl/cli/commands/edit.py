@@ -1,0 +1,66 @@
+"""`edit`: edit a live object in $EDITOR, and review the plan before applying it."""
+
+from __future__ import annotations
+
+import sys
+from dataclasses import replace
+from typing import Annotated
+
+import typer
+
+from flowctl.cli.frame.completion import complete_address
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import show_done
+from flowctl.cli.frame.parameters import Yes
+from flowctl.cli.frame.session import Session, session_of
+from flowctl.cli.frame.streams import tell
+from flowctl.errors import InvalidInput, RecipeError
+from flowctl.render.basics.kinds import address
+from flowctl.render.networks.changes import plan_document, plan_text
+from flowctl.services.control import Control
+from flowctl.services.editing import editing
+from flowctl.services.editing.editor import edited
+from flowctl.services.networks import recipes
+from flowctl.services.networks.recipes import Plan
+
+app = command_app()
+
+
+@app.command(name="edit", epilog="flowctl edit processor price")
+def edit(
+    ctx: typer.Context,
+    what: Annotated[
+        list[str],
+        typer.Argument(
+            metavar="KIND NAME",
+            help="Object as KIND NAME or KIND/NAME.",
+            autocompletion=complete_address,
+        ),
+    ],
+    yes: Yes = False,
+) -> None:
+    """Edit a live object in $EDITOR; the resulting plan is applied after confirmation."""
+    session = session_of(ctx)
+    (kind, name), *more = address(what)
+    if more or not name:
+        raise InvalidInput("expected one object", remedy=f"flowctl edit {kind} NAME")
+    with session.control() as control:
+        planned = _planned(session, control, editing.draft(control, kind, name))
+        found = recipes.with_affected(control, planned)
+        tell(plan_text(found.changes, found.waiting, found.affected))
+        session.confirm("Apply?", yes=yes)
+        said = editing.apply(control, found)
+    document = plan_document(found.changes, found.waiting, found.revision, found.affected)
+    show_done(session.flags, "network", found.changes.network, said, document)
+
+
+def _planned(session: Session, control: Control, draft: editing.Draft) -> Plan:
+    """Reopen the editor until the text is a valid recipe or unchanged."""
+    while True:
+        draft = draft.changed(edited(draft.page, ".yaml"))
+        try:
+            return editing.planned(control, draft)
+        except RecipeError as error:
+            if not (session.flags.asks and sys.stdin.isatty()):
+                raise
+            draft = replace(draft, problems=error.problems)

@@ -1,0 +1,150 @@
+"""`events` and `listen`: recent events, and a stream of new ones."""
+
+from __future__ import annotations
+
+import re
+import sys
+from collections.abc import Iterable, Sequence
+from typing import Annotated
+
+import typer
+
+from flowctl.cli.frame.completion import complete_processor
+from flowctl.cli.frame.flags import Flags, OutputFormat
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import (
+    emit,
+    is_whole,
+    say,
+    show_lines,
+    show_names,
+    show_table,
+    show_whole,
+)
+from flowctl.cli.frame.parameters import Since, moment
+from flowctl.cli.frame.session import Session, session_of
+from flowctl.model.calls.call_events import Mark, parse_mark
+from flowctl.model.calls.calls import Event
+from flowctl.presenters import kinds
+from flowctl.render.basics.kinds import address
+from flowctl.render.basics.table import Document, Table, tables
+from flowctl.render.calls.call_tables import events as events_view
+from flowctl.render.cluster.stream import line
+from flowctl.services import object_names
+from flowctl.services.control import Control
+from flowctl.services.monitoring import events as service
+from flowctl.services.monitoring import stream
+from flowctl.services.monitoring.stream import EventFilter
+
+events_app = command_app()
+listen_app = command_app()
+
+_MARK = re.compile(r"\d+\.\d+\.\d+")
+
+From = Annotated[
+    str, typer.Option("--since", help="Start after this event id, or at a time, such as 10m (ago).")
+]
+
+
+@events_app.command(
+    name="events", epilog=("flowctl events --since 1h\nflowctl events processor price --follow")
+)
+def events(
+    ctx: typer.Context,
+    what: Annotated[
+        list[str] | None,
+        typer.Argument(metavar="[KIND [NAME]]", help="Only events of this kind or object."),
+    ] = None,
+    follow: Annotated[
+        bool, typer.Option("-f", "--follow", help="Keep printing new events until Ctrl-C.")
+    ] = False,
+    since: Since = "",
+    limit: Annotated[
+        int, typer.Option("--limit", min=1, max=10_000, help="Maximum number of events.")
+    ] = 50,
+) -> None:
+    """Show recent events, oldest first; with -f also the events of calls, as `flowctl listen` does."""
+    session = session_of(ctx)
+    kind, name = address(what)[0] if what else ("", "")
+    with session.control() as control:
+        if follow:
+            _listen(session, control, EventFilter(kind=kind, name=name), since, limit=limit)
+            return
+        which = service.EventQuery(kind=kind, object=name, since=moment(since, control.clock.now()))
+
+        def check() -> None:
+            object_names.refuse_unknown(control)
+            if name:  # a deleted object still has events; an unknown name is an error
+                kinds.sheet(control, kind, name)
+
+        def view(found: Sequence[Event]) -> Table:
+            return events_view(found, control.clock.now())
+
+        if is_whole(ctx, session.flags, "limit"):
+            show_whole(tables(service.pages(control, which), view), session.flags, check)
+            return
+        found = service.newest(control, which, limit)
+        if not found:
+            check()
+        show_table(view(found), session.flags)
+
+
+@listen_app.command(name="listen", epilog=("flowctl listen\nflowctl listen price.log --since 10m"))
+def listen(
+    ctx: typer.Context,
+    channels: Annotated[
+        list[str] | None,
+        typer.Argument(
+            metavar="[CHANNEL]...",
+            help="PROCESSOR, PROCESSOR.TOPIC, or TOPIC for all processors; topics: task, log, data, state.",
+            autocompletion=complete_processor,
+        ),
+    ] = None,
+    since: From = "",
+    processor: Annotated[
+        str,
+        typer.Option(
+            "--processor", help="Only events of this processor.", autocompletion=complete_processor
+        ),
+    ] = "",
+    run: Annotated[str, typer.Option("-t", "--run", help="Only events of this run.")] = "",
+    kind: Annotated[
+        str, typer.Option("--kind", help="Only events of this kind of object, such as call.")
+    ] = "",
+) -> None:
+    """Stream events of all hosts as they happen: as text on a terminal, as JSON lines in a pipe."""
+    session = session_of(ctx)
+    wanted = EventFilter(channels=tuple(channels or ()), processor=processor, run=run, kind=kind)
+    with session.control() as control:
+        _listen(session, control, wanted, since, limit=0)
+
+
+def _listen(
+    session: Session, control: Control, wanted: EventFilter, since: str, *, limit: int
+) -> None:
+    for error in stream.unknown_names(control, wanted):
+        say(session.flags, f"{error.message}; waiting for it")
+    if since or not limit:
+        after = _begin(control, since)
+    else:
+        found, after = stream.newest(control, wanted, limit)
+        _tell(session.flags, (document for _, document in found))
+    for documents in stream.follow(control, after, wanted):
+        _tell(session.flags, documents)
+
+
+def _begin(control: Control, since: str) -> Mark:
+    if _MARK.fullmatch(since):
+        return parse_mark(since)
+    return stream.begin(control, moment(since, control.clock.now()))
+
+
+def _tell(flags: Flags, documents: Iterable[Document]) -> None:
+    plain = flags.output in (OutputFormat.TABLE, OutputFormat.WIDE) and sys.stdout.isatty()
+    if plain:
+        emit("".join(map(line, documents)))
+    elif flags.output is OutputFormat.NAME:
+        show_names(f"{document['kind']}/{document['name']}" for document in documents)
+    else:
+        show_lines(documents, flags)
+    sys.stdout.flush()

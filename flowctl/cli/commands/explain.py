@@ -1,0 +1,122 @@
+"""`explain`: reference of recipe keys, exit codes and object kinds."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Annotated, Any
+
+import typer
+
+from flowctl.cli.frame import exit_codes
+from flowctl.cli.frame.flags import OutputFormat
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import emit, show_document, show_table
+from flowctl.cli.frame.session import session_of
+from flowctl.errors import NotFound
+from flowctl.model.networks.naming import nearest
+from flowctl.recipe.syntax.schema import describe
+from flowctl.render.basics.kinds import KINDS
+from flowctl.render.basics.table import values_table
+
+app = command_app()
+
+
+@app.command(name="explain", epilog=("flowctl explain processors.retry\nflowctl explain exits"))
+def explain(
+    ctx: typer.Context,
+    path: Annotated[
+        str,
+        typer.Argument(
+            metavar="[PATH]",
+            help="Recipe key, such as processors.retry, or exits or kinds (default: the recipe).",
+        ),
+    ] = "",
+) -> None:
+    """Explain recipe keys, the exit codes (exits) or the object kinds (kinds)."""
+    session = session_of(ctx)
+    if path in _TABLES:
+        keys, rows = _TABLES[path]
+        show_table(values_table(path, keys, rows), session.flags)
+        return
+    found = find(describe(), [part for part in path.split(".") if part])
+    if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE, OutputFormat.NAME):
+        emit("".join(f"{line}\n" for line in _lines(path or "recipe", found)))
+    else:
+        show_document(found, session.flags)
+
+
+_KIND_MEANINGS = {
+    "network": "namespace of processors and plugs; a recipe describes one",
+    "node": "host of an agent, with its CPU, memory and disk",
+    "agent": "daemon that runs the workers of a host",
+    "scheduler": "daemon that assigns processors to agents; one leads",
+    "processor": "code with its settings, such as its concurrency",
+    "socket": "function of a processor that can be called",
+    "task": "code of such a function",
+    "plug": "connection that sends results or errors to another socket",
+    "queue": "messages that wait for a socket or plug, or dead letters",
+    "join": "values that wait for the other arguments of a function",
+    "deployment": "part of a processor's concurrency, assigned to an agent",
+    "worker": "process that serves a deployment",
+    "call": "one execution of a socket, with its input and result",
+    "run": "all calls that resulted from one send",
+    "event": "change of an object, or step of a call",
+    "schedule": "times at which a socket is called",
+    "change": "entry of the change history",
+    "version": "recipe of a network at one time",
+    "alert": "alert rule whose condition is met",
+}
+
+_TABLES: dict[str, tuple[str, Sequence[Sequence[object]]]] = {
+    "exits": ("code means", list(exit_codes.MEANINGS.items())),
+    "kinds": (
+        "kind also means",
+        [(kind, also, _KIND_MEANINGS[kind]) for kind, also in KINDS.items()],
+    ),
+}
+"""The columns and rows of the tables, by name."""
+
+
+def find(schema: dict[str, Any], parts: list[str]) -> dict[str, Any]:
+    """Return the part of a schema at a path of keys; the path omits the names of objects.
+
+    Raises:
+        NotFound: the key does not exist; the message suggests a similar one.
+    """
+    for part in parts:
+        keys = _keys(schema)
+        if part not in keys:
+            raise NotFound("key", part, near=nearest(part, keys), remedy="flowctl explain")
+        schema = keys[part]
+    return schema
+
+
+def _keys(schema: dict[str, Any]) -> dict[str, dict[str, Any]]:
+    """Return the keys of a schema, including those in lists, alternatives and maps."""
+    found: dict[str, dict[str, Any]] = dict(schema.get("properties", {}))
+    inner = [schema.get("additionalProperties"), schema.get("items")]
+    inner += [*schema.get("oneOf", []), *schema.get("anyOf", [])]
+    for item in inner:
+        if isinstance(item, dict):
+            found = _keys(item) | found
+    return found
+
+
+def _lines(path: str, schema: dict[str, Any]) -> Iterator[str]:
+    yield path + (f"  ({_type(schema)})" if _type(schema) else "")
+    if schema.get("description"):
+        yield f"  {schema['description']}"
+    keys = {key: item for key, item in _keys(schema).items() if not item.get("deprecated")}
+    width = max((len(key) for key in keys), default=0) + 2
+    if keys:
+        yield ""
+    for key, item in keys.items():
+        default = f" [{item['default']}]" if "default" in item else ""
+        yield f"  {key:<{width}}{item.get('description', '')}{default}"
+
+
+def _type(schema: dict[str, Any]) -> str:
+    if "enum" in schema:
+        return " | ".join(str(item) for item in schema["enum"])
+    kind = schema.get("type", "")
+    return " or ".join(kind) if isinstance(kind, list) else str(kind)

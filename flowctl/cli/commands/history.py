@@ -1,0 +1,93 @@
+"""`history`, `undo` and `redo`: the change log, and how to revert changes."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from flowctl.cli.frame.flags import OutputFormat
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import is_whole, say, show_object, show_pages, show_sheet, show_table
+from flowctl.cli.frame.session import Session, session_of
+from flowctl.model.cluster.journal import Entry
+from flowctl.render.basics.table import builtin, tables
+from flowctl.render.networks.history import entry_sheet
+from flowctl.render.networks.history import history as history_view
+from flowctl.services import change_log
+from flowctl.services.cluster import fleet
+from flowctl.services.control import Control
+from flowctl.services.networks import undo as service
+
+history_app = command_app()
+undo_app = command_app()
+redo_app = command_app()
+
+Number = Annotated[
+    int,
+    typer.Argument(
+        metavar="[ID]", min=0, help="ID of a change, from `flowctl history`.", show_default=False
+    ),
+]
+Force = Annotated[
+    bool,
+    typer.Option(
+        "--force", help="Continue even if messages remain in queues that are no longer used."
+    ),
+]
+
+
+@history_app.command(name="history", epilog=("flowctl history --mine\nflowctl history 42"))
+def history(
+    ctx: typer.Context,
+    number: Number = 0,
+    mine: Annotated[bool, typer.Option("--mine", help="Show only my changes.")] = False,
+    limit: Annotated[
+        int, typer.Option("--limit", min=1, max=10_000, help="Maximum number of changes.")
+    ] = 20,
+) -> None:
+    """Show changes, newest first, with their author, time, command and result."""
+    session = session_of(ctx)
+    with session.control() as control:
+        now = control.clock.now()
+        if number:
+            show_sheet(entry_sheet(change_log.find(control, number), now), session.flags)
+            return
+        who = control.who if mine else ""
+        if is_whole(ctx, session.flags, "limit"):
+            found = change_log.pages(control, who=who)
+            show_pages(tables(found, lambda some: history_view(some, now)), session.flags)
+            return
+        show_table(
+            history_view(change_log.history(control, who=who, limit=limit), now), session.flags
+        )
+
+
+@undo_app.command(name="undo", epilog=("flowctl undo\nflowctl undo 42"))
+def undo(ctx: typer.Context, number: Number = 0, force: Force = False) -> None:
+    """Undo your latest change, or the one with the given ID; later changes are kept."""
+    session = session_of(ctx)
+    with session.control() as control:
+        _tell(session, control, service.undo(control, number, force=force), "undone")
+
+
+@redo_app.command(name="redo", epilog="flowctl redo")
+def redo(ctx: typer.Context, number: Number = 0, force: Force = False) -> None:
+    """Redo the change that was undone last, or the one with the given ID."""
+    session = session_of(ctx)
+    with session.control() as control:
+        _tell(session, control, service.redo(control, number, force=force), "done again")
+
+
+def _tell(session: Session, control: Control, entries: list[Entry], done: str) -> None:
+    if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
+        for entry in entries:
+            say(
+                session.flags,
+                f"change {entry.id} {done}: {entry.action}, {service.effect(control, entry)}",
+            )
+        for name in [d.name for entry in entries for d in entry.differences if d.kind == "serving"]:
+            say(session.flags, fleet.expected(fleet.agent(control, name)))
+    else:
+        numbers = (str(entry.id) for entry in entries)
+        show_object(done, {"items": builtin(entries)}, session.flags, numbers)

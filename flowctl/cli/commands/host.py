@@ -1,0 +1,335 @@
+"""`host`: install, upgrade and remove flowctl on other hosts over SSH, and change their passwords."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections.abc import Callable
+from typing import Annotated
+
+import typer
+from msgspec.structs import replace
+
+from flowctl.cli.commands.users import check_new
+from flowctl.cli.frame import exit_codes
+from flowctl.cli.frame.completion import complete_host
+from flowctl.cli.frame.host_progress import HostProgress
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.management import Management, management_address
+from flowctl.cli.frame.output import say, show_table
+from flowctl.cli.frame.parameters import Yes
+from flowctl.cli.frame.session import Session, session_of
+from flowctl.clock import SystemClock
+from flowctl.config.paths import expand
+from flowctl.errors import Refused
+from flowctl.model.synonyms import option
+from flowctl.planning.host_install import RequestedOptions, check_labels
+from flowctl.render.cluster.hosts import outcomes, passwords
+from flowctl.services.access import contexts, secret_values
+from flowctl.services.control import Control
+from flowctl.services.hosts import (
+    addresses,
+    host_groups,
+    host_install,
+    host_passwords,
+    host_upgrade,
+)
+from flowctl.services.hosts.addresses import Address
+from flowctl.services.hosts.host_install import HostOutcome, Tell, WheelSet
+
+app = command_app(group=True)
+
+_Work = Callable[[Control, list[Address], WheelSet, HostProgress], list[HostOutcome]]
+"""An operation on the given hosts."""
+Hosts = Annotated[
+    list[str],
+    typer.Argument(
+        metavar="HOST...",
+        help="Hosts as for ssh, [USER@]HOST[:PORT], or @GROUP.",
+        autocompletion=complete_host,
+    ),
+]
+AllHosts = Annotated[
+    list[str] | None,
+    typer.Argument(
+        metavar="[HOST]...",
+        help="All hosts that use the passwords (default: all that were installed from here).",
+        autocompletion=complete_host,
+    ),
+]
+Key = Annotated[str, typer.Option("--key", help="SSH private key file (default: as ssh chooses).")]
+Path = Annotated[
+    str,
+    typer.Option(
+        "--path",
+        help="Installation folder (default: /opt/flowctl for root, else ~/.local/lib/flowctl).",
+    ),
+]
+Python = Annotated[
+    str, typer.Option("--python", help="Python interpreter on the host, 3.11 or newer.")
+]
+
+
+@app.command(
+    name="install",
+    epilog=(
+        "flowctl host install host1 host2\n"
+        "flowctl host install admin@host3:2222 --slots 8 --label zone=a"
+    ),
+)
+def install(
+    ctx: typer.Context,
+    hosts: Hosts,
+    cpus: Annotated[
+        int | None,
+        typer.Option(
+            *option("slots"), min=0, help="Slots (concurrent calls) of the agent; 0: one per core."
+        ),
+    ] = None,
+    label: Annotated[
+        list[str] | None,
+        typer.Option("--label", metavar="KEY=VALUE", help="Label of the agent (repeatable)."),
+    ] = None,
+    scheduler: Annotated[
+        bool | None,
+        typer.Option("--scheduler/--no-scheduler", help="Run a scheduler on the host, too."),
+    ] = None,
+    key: Key = "",
+    path: Path = "",
+    python: Python = "",
+) -> None:
+    """Install flowctl on hosts and start an agent on each, or update an existing installation.
+
+    A host needs python3 and must accept your SSH key. Omitted options keep their current values.
+    """
+    labels = tuple(label) if label else None
+    check_labels(labels or ())
+    wish = RequestedOptions(cpus=cpus, labels=labels, scheduler=scheduler)
+
+    def work(
+        control: Control, targets: list[Address], wheels: WheelSet, progress: HostProgress
+    ) -> list[HostOutcome]:
+        def one(host: Address, tell: Tell) -> HostOutcome:
+            return host_install.install(control, host, wish, wheels, tell)
+
+        return _each(targets, one, progress)
+
+    _settle(ctx, hosts, {"key": key, "path": path, "python": python}, work)
+
+
+@app.command(name="upgrade", epilog="flowctl host upgrade host1 host2\nflowctl host upgrade @all")
+def upgrade(ctx: typer.Context, hosts: Hosts, key: Key = "", path: Path = "") -> None:
+    """Install this version on hosts and restart their agents, one after the other.
+
+    Workers keep running. A host whose agent does not work with the new version returns to its earlier
+    version, unless a migration excludes that, and the remaining hosts are not upgraded.
+    """
+
+    def work(
+        control: Control, targets: list[Address], wheels: WheelSet, progress: HostProgress
+    ) -> list[HostOutcome]:
+        return host_upgrade.Upgrade(control, wheels, progress.tell).run(targets, progress.end)
+
+    _settle(ctx, hosts, {"key": key, "path": path}, work)
+
+
+@app.command(name="status", epilog="flowctl host status\nflowctl host status @gpu")
+def status(
+    ctx: typer.Context,
+    hosts: Annotated[
+        list[str] | None,
+        typer.Argument(
+            metavar="[HOST]...",
+            help="Hosts or @GROUPs to check (default: all that were installed from here).",
+            autocompletion=complete_host,
+        ),
+    ] = None,
+    key: Key = "",
+    path: Path = "",
+) -> None:
+    """Show the state of flowctl on hosts."""
+    session = session_of(ctx)
+    words = hosts or [address.address for address in addresses.known(session.settings)]
+    with session.control(allow_newer=True) as control:
+        targets = _targets(control, words, {"key": key, "path": path})
+        with _progress(session, targets) as progress:
+            found = _each(
+                targets, lambda host, tell: host_install.status(control, host, tell), progress
+            )
+    _show(session, found)
+
+
+@app.command(
+    name="passwd",
+    epilog="flowctl host passwd --dry-run\nflowctl host passwd --out new.env",
+)
+def passwd(
+    ctx: typer.Context,
+    hosts: AllHosts = None,
+    account: Annotated[
+        str,
+        typer.Option(
+            "--account",
+            metavar="NAME",
+            help="Account of daemons (default: the users in your URLs).",
+        ),
+    ] = "",
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Check the hosts and the servers; change nothing.")
+    ] = False,
+    force: Annotated[
+        bool, typer.Option("--force", help="Continue even if hosts or daemons will be locked out.")
+    ] = False,
+    out: Annotated[
+        str,
+        typer.Option(
+            "--out", metavar="FILE", help="Write the new URLs to a file that only you can read."
+        ),
+    ] = "",
+    management: Management = "",
+    key: Key = "",
+    path: Path = "",
+    yes: Yes = False,
+) -> None:
+    """Replace the passwords of Postgres and RabbitMQ on the servers, on all hosts and here.
+
+    Nothing is restarted, and no call is interrupted. If the command is interrupted, run it again.
+    """
+    session = session_of(ctx)
+    check_new(out)
+    words = hosts or [address.address for address in addresses.known(session.settings)]
+    with session.control(allow_newer=True) as control:
+        targets = _targets(control, words, {"key": key, "path": path})
+        change = host_passwords.PasswordChange(
+            control, lambda name, line: say(session.flags, f"{name}: {line}"),
+            account=account, management=management_address(management),
+        )  # fmt: skip
+        found, logins = change.check(targets), " and ".join(change.logins)
+        if change.is_interrupted:
+            say(session.flags, "an earlier change was interrupted; this command completes it")
+        try:
+            if not force:
+                change.check_nobody_left(found)
+            if dry_run:
+                say(session.flags, f"would change the passwords of {logins}")
+                return
+            session.confirm(f"Change the passwords of {logins}?", yes=yes)
+            found = change.run(targets, found, force=force)
+            if not change.is_changed:
+                change.check_nobody_left(found)
+        finally:
+            show_table(passwords(found, SystemClock().now()), session.flags)
+    say(session.flags, f"passwords of {logins} changed")
+    _report_passwords(session, change.urls, found, out)
+
+
+def _report_passwords(
+    session: Session, urls: dict[str, str], found: list[HostOutcome], out: str
+) -> None:
+    """Store new URLs for the user; exit with an error code if hosts do not have them."""
+    for line in host_passwords.update_settings(session.settings, os.environ):
+        say(session.flags, line)
+    if out:
+        lines = [f"FLOWCTL_{name.upper()}={shlex.quote(url)}\n" for name, url in urls.items()]
+        contexts.write_private(out, "".join(lines))
+    if failed := [outcome.host for outcome in found if outcome.error]:
+        say(
+            session.flags,
+            f"not complete on {', '.join(failed)}: repair, then run this command again",
+        )
+        raise typer.Exit(exit_codes.PARTIAL)
+
+
+@app.command(name="remove", epilog="flowctl host remove host2 --purge")
+def remove(
+    ctx: typer.Context,
+    hosts: Hosts,
+    purge: Annotated[
+        bool, typer.Option("--purge", help="Delete logs and environments, too.")
+    ] = False,
+    key: Key = "",
+    path: Path = "",
+    yes: Yes = False,
+) -> None:
+    """Move the work of hosts to others, stop their agents and uninstall flowctl.
+
+    Files that flowctl did not install are kept.
+    """
+    session = session_of(ctx)
+    with session.control(allow_newer=True) as control:
+        targets = _targets(control, hosts, {"key": key, "path": path})
+        names = ", ".join(target.name for target in targets)
+        session.confirm(f"Remove flowctl from {names}?", yes=yes)
+        with _progress(session, targets) as progress:
+            found = _each(
+                targets,
+                lambda host, tell: host_install.remove(control, host, tell, purge=purge),
+                progress,
+            )
+    gone = [outcome.host for outcome in found if outcome.error is None]
+    addresses.note(session.settings, (), gone=gone)
+    _show(session, found)
+
+
+def _settle(ctx: typer.Context, words: list[str], how: dict[str, str], work: _Work) -> None:
+    """Install or upgrade hosts, and record their addresses."""
+    session = session_of(ctx)
+    with session.control(allow_newer=True) as control:
+        targets = _targets(control, words, how)
+        host_install.check_shared(session.settings, targets)
+        control.may_write()
+        host_passwords.check_complete(session.settings)
+        if own := control.store.accounts.current():
+            raise Refused(
+                f"account {own.name} cannot install hosts: they would get its URLs, which daemons cannot use",
+                remedy="set FLOWCTL_STATE and FLOWCTL_BROKER to the URLs of the owner of the tables; "
+                "see Accounts of daemons in docs/accounts.md",
+            )
+        wheels = host_install.WheelSet(secret_keys=secret_values.keys_for_hosts(control))
+        if not wheels.secret_keys:
+            say(
+                session.flags,
+                "this machine has no keys for secrets, so none are copied: see Secrets in docs/accounts.md",
+            )
+        with _progress(session, targets) as progress:
+            found = work(control, targets, wheels, progress)
+    agents = {outcome.host: outcome.agent for outcome in found if outcome.agent}
+    addresses.note(
+        session.settings,
+        [replace(target, agent=agents[target.name]) for target in targets if target.name in agents],
+    )
+    _show(session, found)
+
+
+def _targets(control: Control, words: list[str], how: dict[str, str]) -> list[Address]:
+    """Return the hosts; options override their remembered addresses."""
+    said = {name: text for name, text in how.items() if text}
+    if "key" in said:  # stored for commands run from other folders
+        said["key"] = str(expand(said["key"]).absolute())
+    found = addresses.meant(control.settings, host_groups.members(control, words))
+    return [replace(address, **said) for address in found]
+
+
+def _progress(session: Session, hosts: list[Address]) -> HostProgress:
+    return HostProgress(session.flags, [host.name for host in hosts])
+
+
+def _each(
+    hosts: list[Address], act: Callable[[Address, Tell], HostOutcome], progress: HostProgress
+) -> list[HostOutcome]:
+    """Run an operation on all hosts at once."""
+
+    def one(host: Address) -> HostOutcome:
+        return act(host, lambda line: progress.tell(host.name, line))
+
+    return host_install.on_each(hosts, one, progress.tell, progress.end)
+
+
+def _show(session: Session, found: list[HostOutcome]) -> None:
+    """Show the outcome for each host; exit with an error code if any failed."""
+    show_table(outcomes(found, SystemClock().now()), session.flags)
+    failed = [outcome.error for outcome in found if outcome.error is not None]
+    if failed:
+        raise typer.Exit(
+            exit_codes.code_of(failed[0]) if len(failed) == len(found) else exit_codes.PARTIAL
+        )

@@ -1,0 +1,59 @@
+"""`import`: convert network descriptions of the predecessor of flowctl to recipes."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+from msgspec.structs import replace
+
+from flowctl.cli.frame.flags import OutputFormat
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import emit, save, say, show_document
+from flowctl.cli.frame.session import read_stdin, session_of
+from flowctl.errors import InvalidInput
+from flowctl.services.networks import recipes
+
+app = command_app()
+
+
+@app.command(
+    name="import", epilog="flowctl import pyfi.yaml\nflowctl import pyfi.yaml --output recipe.yaml"
+)
+def import_(
+    ctx: typer.Context,
+    file: Annotated[
+        str, typer.Argument(metavar="FILE|-", help="Network description; - reads stdin.")
+    ],
+    output: Annotated[
+        str,
+        typer.Option(
+            "-o",
+            "--output",
+            "--out",
+            metavar="FILE|FORMAT",
+            help="Save the recipe to this file, or print it in this format (yaml, json).",
+        ),
+    ] = "",
+) -> None:
+    """Convert a network description for PYFI (pyfi.yaml) to a recipe.
+
+    What has no equivalent is listed on stderr with its line. Nothing is changed in the cluster.
+    """
+    flags = session_of(ctx).flags
+    is_file = bool(output) and output not in set(OutputFormat)
+    found = recipes.convert(file, stdin=read_stdin() if file == "-" else b"")
+    source = "stdin" if file == "-" else file
+    if is_file:
+        if file != "-" and Path(output).exists() and Path(output).samefile(file):
+            raise InvalidInput(f"{output} is the description itself", remedy="name another file")
+        save(output, found.text.encode())
+    elif output in (OutputFormat.JSON, OutputFormat.JSONL):
+        show_document(recipes.document(found.text), replace(flags, output=OutputFormat(output)))
+    else:
+        emit(found.text)
+    for remark in found.remarks:
+        say(flags, f"{source}:{remark}")
+    if is_file:
+        say(flags, f"recipe saved; next: flowctl plan {output}")

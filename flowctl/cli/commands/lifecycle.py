@@ -1,0 +1,257 @@
+"""`start`, `stop`, `pause`, `resume`, `restart` and `scale` for processors, `kill` for workers.
+
+Whole networks are in `networks`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Annotated
+
+import typer
+
+from flowctl.cli.commands.agents import request_agents
+from flowctl.cli.commands.networks import request_networks
+from flowctl.cli.frame.batch import existing, for_each
+from flowctl.cli.frame.completion import complete_processor, complete_worker
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import say, show_done
+from flowctl.cli.frame.parameters import Interrupt, Processors, Timeout, Wait, Yes, seconds
+from flowctl.cli.frame.session import Session, session_of
+from flowctl.errors import InvalidInput
+from flowctl.model.cluster.fleet import Worker
+from flowctl.model.networks.flow import Processor
+from flowctl.model.states import Desired
+from flowctl.render.basics.kinds import address, is_kind, kind_of
+from flowctl.render.basics.table import builtin
+from flowctl.services import operations
+from flowctl.services.cluster import fleet, health, locks, running_calls
+from flowctl.services.control import Control
+
+Done = Callable[[Processor, str], str]
+"""Return the message for a changed processor; the second argument describes its state."""
+
+
+def _state(_found: Processor, now: str) -> str:
+    return now
+
+
+def _restarting(found: Processor, now: str) -> str:
+    commit = f" with commit {found.spec.source.commit[:12]}" if found.spec.source.commit else ""
+    return f"{found.name} is restarting{commit}" if _serves(found) else now
+
+
+def _verb(verb: str, example: str, text: str, done: Done = _state) -> typer.Typer:
+    """Return the command of an operation that has no arguments but the processors."""
+    app = command_app()
+    is_for_agents = any(
+        verb in operation.verbs and "agent" in operation.kinds
+        for operation in operations.OPERATIONS
+    )
+
+    def request(
+        ctx: typer.Context, names: list[str], wait: bool, timeout: str, force: bool
+    ) -> None:
+        if is_for_agents and (agents := _agents(names)):
+            request_agents(ctx, agents, verb, force=force)
+        elif names[0] == "network" and len(names) > 1:  # `network/price` is a processor
+            request_networks(ctx, names[1:], verb, wait=wait, timeout=timeout, force=force)
+        else:
+            _act(ctx, names, verb, done, wait=wait, timeout=timeout, force=force)
+
+    def run(
+        ctx: typer.Context, names: Processors, wait: Wait = False, timeout: Timeout = ""
+    ) -> None:
+        request(ctx, names, wait, timeout, False)
+
+    def run_ending(
+        ctx: typer.Context,
+        names: Processors,
+        wait: Wait = False,
+        timeout: Timeout = "",
+        force: Interrupt = False,
+    ) -> None:
+        request(ctx, names, wait, timeout, force)
+
+    command = run_ending if verb in running_calls.ENDING else run
+    app.command(name=verb, epilog=example, help=text)(command)
+    return app
+
+
+start_app = _verb(
+    "start", "flowctl start price --wait\nflowctl start network shop", "Start processors."
+)
+stop_app = _verb(
+    "stop",
+    "flowctl stop price parse\nflowctl stop network shop --wait",
+    "Stop processors.\n\nRunning calls finish first, however long they take; queues keep incoming messages.",
+)
+pause_app = _verb(
+    "pause",
+    "flowctl pause price\nflowctl pause network shop",
+    "Pause processors: their workers keep running but start no new calls.",
+)
+resume_app = _verb(
+    "resume", "flowctl resume price\nflowctl resume network shop", "Resume paused processors."
+)
+restart_app = _verb(
+    "restart",
+    "flowctl restart price --wait --timeout 5m\nflowctl restart network shop",
+    "Restart the workers of processors after their running calls.\n\n"
+    "A processor with a git branch as its source also gets the latest commit, if you may change code.",
+    _restarting,
+)
+scale_app = command_app()
+kill_app = command_app()
+
+
+@scale_app.command(
+    name="scale", epilog=("flowctl scale price=4\nflowctl scale price=+2 parse=-1 --wait")
+)
+def scale(
+    ctx: typer.Context,
+    amounts: Annotated[
+        list[str],
+        typer.Argument(
+            metavar="PROCESSOR=N...",
+            help="New concurrency, absolute (price=4) or relative (price=+2, price=-1).",
+            autocompletion=complete_processor,
+        ),
+    ],
+    wait: Wait = False,
+    timeout: Timeout = "",
+) -> None:
+    """Set the concurrency of processors: the maximum number of calls at the same time on all hosts.
+
+    The next `flowctl apply` sets the concurrency of the recipe again.
+    """
+    targets = dict(_amount(text) for text in amounts)
+    if len(targets) < len(amounts):
+        raise InvalidInput("a processor is given twice", remedy="give each processor once")
+
+    def done(found: Processor, now: str) -> str:
+        said = f"{found.name} scaled to concurrency {found.spec.cpus}"
+        return said if _serves(found) else f"{said}; {now}"
+
+    _act(ctx, list(targets), "scale", done, wait=wait, timeout=timeout, amounts=targets)
+
+
+@kill_app.command(name="kill", epilog="flowctl kill host1.shop.price.worker.1 --yes")
+def kill(
+    ctx: typer.Context,
+    names: Annotated[
+        list[str],
+        typer.Argument(
+            metavar="WORKER...", help="Names of workers.", autocompletion=complete_worker
+        ),
+    ],
+    yes: Yes = False,
+) -> None:
+    """Kill workers with SIGKILL.
+
+    Their agents start replacements immediately, which run the interrupted calls again. A worker that
+    waits for its calls in order to stop or restart first gives them five seconds to clean up.
+    """
+    session, operation = session_of(ctx), operations.find("kill", "worker")
+    names = [name.removeprefix("worker/") for name in names]
+    with session.control() as control:
+        if found := existing(names, partial(fleet.worker, control)):
+            asked = f"Kill {', '.join(found)}? Their running calls start again on other workers."
+            session.confirm(asked, yes=yes)
+
+        def one(name: str) -> None:
+            found: Worker = operation.run(control, name, "")
+            said = f"worker {name}: requested agent {found.agent} to kill process {found.pid}"
+            show_done(session.flags, "worker", name, said, builtin(found))
+
+        for_each(names, one)
+
+
+def _amount(text: str) -> tuple[str, str]:
+    name, equals, amount = text.partition("=")
+    if not equals or not name or not amount:
+        raise InvalidInput(
+            f'expected PROCESSOR=N, got "{text}"', remedy="write price=4, price=+2 or price=-1"
+        )
+    return _bare(name), amount
+
+
+def _serves(found: Processor) -> bool:
+    return found.spec.enabled and found.requested_status is not Desired.STOPPED
+
+
+def _act(
+    ctx: typer.Context,
+    names: list[str],
+    verb: str,
+    done: Done,
+    *,
+    wait: bool,
+    timeout: str,
+    force: bool = False,
+    amounts: Mapping[str, str] = {},
+) -> None:
+    operation = operations.find(verb, "processor")
+    session = session_of(ctx)
+    if len(names) > 1 and is_kind(names[0]) and kind_of(names[0]) == "processor":
+        names = names[1:]
+    limit = seconds(timeout)
+    with session.control(timeout=limit) as control:
+        changed: list[Processor] = []
+        since = health.before(control) if wait else health.NOTHING_BEFORE
+
+        def one(name: str) -> None:
+            run = partial(operation.run, control, _bare(name), amounts.get(name, ""))
+            found: Processor = (
+                running_calls.interrupting(control, "processor", _bare(name), run)
+                if force
+                else run()
+            )
+            changed.append(found)
+            now = health.reached(control, found.network, found.name).sentence
+            sentence = f"processor {done(found, now)}"
+            (shown,) = locks.with_locks(control, [found])
+            show_done(session.flags, "processor", found.name, sentence, builtin(shown))
+            if awaited := running_calls.awaited(
+                control, verb, "processor", _bare(name), force=force
+            ):
+                say(session.flags, awaited)
+
+        try:
+            for_each(names, one)
+        finally:
+            if wait and changed:
+                _wait(session, control, changed, since, limit)
+
+
+def _wait(
+    session: Session, control: Control, changed: list[Processor], since: health.Before, limit: float
+) -> None:
+    said = health.await_processors(
+        control,
+        [(item.network, item.name) for item in changed],
+        since=since,
+        timeout=limit,
+        on_change=lambda sentence: say(session.flags, f"waiting: {sentence}"),
+    )
+    say(session.flags, said)
+
+
+def _agents(names: list[str]) -> list[str]:
+    """Return the names in `agent NAME...` or `agent/NAME...`, or an empty list for processors."""
+    head = names[0].partition("/")[0]
+    if not is_kind(head) or kind_of(head) != "agent" or names == [head]:
+        return []
+    found = address(names)
+    if any(kind != "agent" for kind, _ in found):
+        raise InvalidInput(
+            "agents cannot be combined with others", remedy="use one command for each"
+        )
+    return [name for _, name in found]
+
+
+def _bare(word: str) -> str:
+    """Return the address of a processor without a leading kind."""
+    head, slash, rest = word.partition("/")
+    return rest if slash and head in ("processor", "processors", "proc", "procs") else word

@@ -1,0 +1,103 @@
+"""`lock` and `unlock`: protect networks and processors from changes by others."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from flowctl.cli.frame.batch import for_each
+from flowctl.cli.frame.completion import complete_address
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import say, show_done
+from flowctl.cli.frame.session import session_of
+from flowctl.errors import InvalidInput
+from flowctl.render.basics.kinds import address
+from flowctl.render.basics.table import builtin
+from flowctl.services.cluster import locks
+
+lock_app = command_app()
+unlock_app = command_app()
+
+Lockable = Annotated[
+    list[str],
+    typer.Argument(
+        metavar="KIND NAME...",
+        help="network or processor, and names.",
+        autocompletion=complete_address,
+    ),
+]
+
+
+@lock_app.command(
+    name="lock",
+    epilog='flowctl lock processor price --reason "month end"\nflowctl lock network shop',
+)
+def lock(
+    ctx: typer.Context,
+    what: Lockable,
+    reason: Annotated[
+        str, typer.Option("--reason", help="Reason, shown to everyone whose change is refused.")
+    ] = "",
+) -> None:
+    """Lock processors or networks: only you and administrators can change them until you unlock them.
+
+    Others cannot apply, update, scale, start, stop, pause, restart, purge or delete them. Calls and
+    messages are not affected. The lock of a network covers everything in it.
+    """
+    session = session_of(ctx)
+    with session.control() as control:
+
+        def one(word: str) -> None:
+            kind, name = _target(word, "lock")
+            made = locks.lock(control, kind, name, reason)
+            show_done(session.flags, kind, name, f"{made.object} locked", builtin(made))
+
+        for_each(_words(what), one)
+
+
+@unlock_app.command(
+    name="unlock",
+    epilog="flowctl unlock processor price",
+)
+def unlock(
+    ctx: typer.Context,
+    what: Lockable,
+    force: Annotated[
+        bool,
+        typer.Option(
+            "--force",
+            help="Remove the lock of another person; with accounts, requires the role admin.",
+        ),
+    ] = False,
+) -> None:
+    """Unlock processors or networks."""
+    session = session_of(ctx)
+    with session.control() as control:
+
+        def one(word: str) -> None:
+            kind, name = _target(word, "unlock")
+            had = locks.unlock(control, kind, name, force=force)
+            said = (
+                f"{kind} {name} unlocked, was {had.sentence}"
+                if had
+                else f"{kind} {name} is not locked"
+            )
+            if had:
+                show_done(session.flags, kind, name, said, builtin(had))
+            else:
+                say(session.flags, said)
+
+        for_each(_words(what), one)
+
+
+def _words(what: list[str]) -> list[str]:
+    """Return each object as `KIND/NAME`."""
+    return [f"{kind}/{name}" for kind, name in address(what)]
+
+
+def _target(word: str, verb: str) -> tuple[str, str]:
+    kind, _, name = word.partition("/")
+    if not name:
+        raise InvalidInput(f"which {kind}?", remedy=f"flowctl {verb} {kind} NAME")
+    return kind, name

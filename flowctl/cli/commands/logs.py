@@ -1,0 +1,147 @@
+"""`logs`: logs of daemons and workers, and output of functions, merged by time."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from functools import partial
+from typing import Annotated
+
+import typer
+from msgspec.structs import replace
+
+from flowctl.cli.frame.completion import complete_processor
+from flowctl.cli.frame.flags import Flags, OutputFormat
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import emit, emit_csv, say, show_lines, show_object
+from flowctl.cli.frame.parameters import Since, Until, moment
+from flowctl.cli.frame.session import session_of
+from flowctl.errors import InvalidInput
+from flowctl.portable import tables
+from flowctl.render.basics.context_lines import ContextFilter
+from flowctl.render.basics.table import builtin
+from flowctl.services.control import Control
+from flowctl.services.logs import logs as service
+from flowctl.services.logs import remote_logs
+from flowctl.services.object_names import refuse_unknown, scope
+from flowctl.text.formatting import clock_time, harmless, plural
+
+app = command_app()
+PATIENCE = 5.0
+"""Seconds to wait for the logs of other hosts."""
+_KEYS = service.Line.__struct_fields__
+"""Columns of CSV."""
+
+
+@app.command(
+    name="logs",
+    epilog=("flowctl logs price --since 10m --follow\nflowctl logs --grep Traceback --around 5"),
+)
+def logs(
+    ctx: typer.Context,
+    names: Annotated[
+        list[str] | None,
+        typer.Argument(
+            metavar="[NAME]...",
+            help="Processor, socket, worker, schedulerd or agentd (default: all).",
+            autocompletion=complete_processor,
+        ),
+    ] = None,
+    follow: Annotated[
+        bool, typer.Option("-f", "--follow", help="Keep printing new lines until Ctrl-C.")
+    ] = False,
+    since: Since = "",
+    until: Until = "",
+    grep: Annotated[
+        str, typer.Option("--grep", help="Show only lines that match this regular expression.")
+    ] = "",
+    limit: Annotated[
+        int, typer.Option("--limit", min=0, help="Number of newest lines to show; 0 for all.")
+    ] = 200,
+    around: Annotated[
+        int,
+        typer.Option(
+            "-C", "--around", min=0, help="With --grep: number of lines to show around each match."
+        ),
+    ] = 0,
+    context: Annotated[
+        int, typer.Option("--context", min=0, hidden=True, help="Same as --around.")
+    ] = 0,
+) -> None:
+    """Show the logs of all hosts, oldest first."""
+    session = session_of(ctx)
+    if follow and until:
+        raise InvalidInput("give --follow or --until, not both")
+    with session.control() as control:
+        refuse_unknown(control)
+        wanted = service.Filter(
+            names=tuple(name.rpartition("/")[2] for name in names or []),
+            since=moment(since, control.clock.now()),
+            until=moment(until, control.clock.now(), is_end=True),
+            grep=grep,
+            network=scope(control),
+        )
+        around = around or context
+        near = ContextFilter(service.matcher(wanted), around if grep else 0)
+        # Lines around a match are only known if the hosts send all lines.
+        told = replace(wanted, grep="") if around else wanted
+        hosts = remote_logs.ask(control, told)
+        try:
+            _show(session.flags, control, told, hosts, near, limit=limit, follow=follow)
+        finally:
+            hosts.end(control)
+
+
+def _show(
+    flags: Flags,
+    control: Control,
+    wanted: service.Filter,
+    hosts: remote_logs.Hosts,
+    near: ContextFilter[service.Line],
+    *,
+    limit: int,
+    follow: bool,
+) -> None:
+    others, silent = hosts.gather(control, PATIENCE)
+    for name in silent:
+        say(flags, f"agent {name} did not respond within {PATIENCE:g} s")
+    read = service.read(control, wanted, others=others)
+    if error := service.missing(control, wanted.names, read):
+        raise error
+    found = list(near.take(read))
+    if flags.output is OutputFormat.CSV:
+        emit_csv(tables.header(_KEYS) * flags.headers)
+    _tell(flags, found[-limit:] if limit else found, follow=follow)
+    if not found and not follow:
+        say(flags, "no matching lines")
+    if follow:
+        for batch in service.follow(control, wanted, partial(_others, control, hosts, flags)):
+            _tell(flags, list(near.take(batch)), follow=True)
+
+
+def _others(control: Control, hosts: remote_logs.Hosts, flags: Flags) -> tuple[service.Line, ...]:
+    """Return new lines of other hosts; report how many they dropped."""
+    piece = hosts.take(control)
+    if piece.dropped:
+        say(flags, f"{plural(piece.dropped, 'line')} dropped: too many at once")
+    return piece.lines
+
+
+def _tell(flags: Flags, found: Sequence[service.Line | None], *, follow: bool) -> None:
+    """Write lines; None marks a gap between two matches."""
+    lines = [line for line in found if line is not None]
+    if flags.output in (OutputFormat.JSON, OutputFormat.YAML) and not follow:
+        show_object("logs", {"items": builtin(lines)}, flags)
+    elif flags.output in (OutputFormat.JSON, OutputFormat.YAML, OutputFormat.JSONL):
+        show_lines(lines, flags)
+    elif flags.output is OutputFormat.CSV:
+        emit_csv(tables.rows(map(builtin, lines), _KEYS))
+    else:
+        width = min(32, max((len(line.source) for line in lines), default=0))
+        emit("".join(_text(line, width) if line else "--\n" for line in found))
+    sys.stdout.flush()
+
+
+def _text(line: service.Line, width: int) -> str:
+    level = "" if line.level in ("info", "print") else f"{line.level}: "
+    return f"{clock_time(line.at)}  {line.source:<{width}}  {level}{harmless(line.text)}\n"

@@ -1,0 +1,62 @@
+"""`start`, `stop`, `pause`, `resume` and `restart` for whole networks."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+
+import typer
+
+from flowctl.cli.frame.batch import for_each
+from flowctl.cli.frame.output import say, show_done
+from flowctl.cli.frame.parameters import seconds
+from flowctl.cli.frame.session import Session, session_of
+from flowctl.render.basics.table import builtin
+from flowctl.services import operations
+from flowctl.services.cluster import health, running_calls
+from flowctl.services.control import Control
+from flowctl.services.networks.network_requests import Requested
+
+
+def request_networks(
+    ctx: typer.Context, names: Sequence[str], verb: str, *, wait: bool, timeout: str, force: bool
+) -> None:
+    """Apply an operation to the processors of some networks."""
+    session, operation, limit = session_of(ctx), operations.find(verb, "network"), seconds(timeout)
+    with session.control(timeout=limit) as control:
+        changed: list[str] = []
+        since = health.before(control) if wait else health.NOTHING_BEFORE
+
+        def one(name: str) -> None:
+            run = partial(operation.run, control, name, "")
+            done: Requested = (
+                running_calls.interrupting(control, "network", name, run) if force else run()
+            )
+            changed.append(name)
+            document = {
+                "processors": [builtin(item) for item in done.processors],
+                "unchanged": [item.name for item in done.left],
+            }
+            show_done(session.flags, "network", name, done.sentence(name, verb), document)
+            if awaited := running_calls.awaited(control, verb, "network", name, force=force):
+                say(session.flags, awaited)
+
+        try:
+            for_each(names, one)
+        finally:
+            for name in changed if wait else ():
+                await_network(session, control, name, since, limit)
+
+
+def await_network(
+    session: Session, control: Control, name: str, since: health.Before, limit: float
+) -> None:
+    """Wait until a network is in its desired state, and report the progress."""
+    said = health.await_network(
+        control,
+        name,
+        since=since,
+        timeout=limit,
+        on_change=lambda sentence: say(session.flags, f"waiting: {sentence}"),
+    )
+    say(session.flags, said)

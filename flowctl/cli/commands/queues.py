@@ -1,0 +1,223 @@
+"""`queue`: inspect queues, and remove, retry or move their messages."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Annotated
+
+import typer
+
+from flowctl.cli.commands.show import list_kind
+from flowctl.cli.frame.completion import complete_queue
+from flowctl.cli.frame.flags import OutputFormat
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import emit, is_whole, say, show_done, show_pages, show_table
+from flowctl.cli.frame.parameters import NoPrompt, Yes
+from flowctl.cli.frame.session import Session, session_of
+from flowctl.errors import InvalidInput
+from flowctl.model.networks.naming import DEAD
+from flowctl.render.basics.message_bodies import pretty
+from flowctl.render.basics.table import tables
+from flowctl.render.calls.call_tables import messages
+from flowctl.render.networks.flow_tables import queues as queue_table
+from flowctl.services.cluster import health
+from flowctl.services.control import Control
+from flowctl.services.monitoring import blocked_messages
+from flowctl.services.queues import queues
+from flowctl.services.queues import trash as bins
+from flowctl.services.queues.cancelled_runs import left_out
+from flowctl.text.formatting import plural
+
+app = command_app(group=True)
+
+Queue = Annotated[
+    str,
+    typer.Argument(
+        metavar="QUEUE",
+        help="Queue, or the socket or plug that it belongs to.",
+        autocompletion=complete_queue,
+    ),
+]
+Dead = Annotated[bool, typer.Option("--dead", help="Use the dead letters of the socket.")]
+Ids = Annotated[
+    list[str] | None,
+    typer.Argument(metavar="[ID]...", help="Message IDs or unique prefixes of them."),
+]
+ForGood = Annotated[
+    bool, typer.Option("--for-good", help="Delete permanently instead of moving to the trash.")
+]
+Limit = Annotated[
+    int, typer.Option("--limit", min=0, help="Maximum number of messages; 0 for all.")
+]
+
+
+@app.command(name="ls", epilog="flowctl queue ls")
+def ls(ctx: typer.Context) -> None:
+    """List queues with their message counts."""
+    session = session_of(ctx)
+    with session.control() as control:
+        list_kind(session, control, "queue")
+
+
+@app.command(
+    name="peek",
+    epilog=("flowctl queue peek price.total\nflowctl queue peek price.total --dead --full"),
+)
+def peek(
+    ctx: typer.Context,
+    queue: Queue,
+    dead: Dead = False,
+    limit: Annotated[
+        int, typer.Option("--limit", min=1, max=10_000, help="Maximum number of messages.")
+    ] = 20,
+    full: Annotated[
+        bool, typer.Option("--full", help="Print complete, formatted message bodies.")
+    ] = False,
+    offset: Annotated[int, typer.Option("--offset", min=0, help="Number of messages to skip.")] = 0,
+) -> None:
+    """Show the messages in a queue, oldest first and delayed ones last, without removing them."""
+    session = session_of(ctx)
+    with session.control() as control:
+        name = queues.find(control, queue, dead=dead)
+        if is_whole(ctx, session.flags, "limit", "offset"):
+            pages = tables(
+                queues.browse(control, name),
+                lambda some: messages(some, control.clock.now(), is_page=True),
+            )
+            show_pages(pages, session.flags)
+            return
+        found = queues.peek(control, name, limit=limit, offset=offset)
+        if found and (why := blocked_messages.reason(control, name)):
+            say(session.flags, f"{name} is waiting: {why}")
+        if full and session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
+            for message in found:
+                emit(
+                    f"{message.id}  {message.content_type}\n{pretty(message.body, message.content_type)}\n\n"
+                )
+            return
+        show_table(messages(found, control.clock.now()), session.flags)
+
+
+@app.command(name="purge", epilog="flowctl queue purge price.total")
+def purge(
+    ctx: typer.Context,
+    queue: Queue,
+    dead: Dead = False,
+    yes: Yes = False,
+    for_good: ForGood = False,
+) -> None:
+    """Move all messages of a queue, also delayed ones, to the trash; `flowctl undo` restores them.
+
+    On RabbitMQ, moving a million messages takes minutes; deleting them with --for-good is instant.
+    """
+    session = session_of(ctx)
+    with session.control() as control:
+        name = queues.find(control, queue, dead=dead)
+        waiting = sum(queues.waiting(control, [name]).values())
+        what = "Permanently delete" if for_good else "Move to the trash"
+        session.confirm(f"{what} {plural(waiting, 'message')} of {name}?", yes=yes)
+
+        def told(moved: int, total: int) -> None:
+            say(session.flags, f"{moved:,} of {plural(total, 'message')}")
+
+        count = queues.purge(control, name, for_good=for_good, told=told)
+        _told(session, name, "removed", count)
+
+
+@app.command(name="rm", epilog="flowctl queue rm price.total 3f9a1c")
+def rm(
+    ctx: typer.Context,
+    queue: Queue,
+    ids: Ids = None,
+    dead: Dead = False,
+    for_good: ForGood = False,
+    _yes: NoPrompt = False,
+) -> None:
+    """Move single messages of a queue to the trash."""
+    if not ids:
+        raise InvalidInput(
+            "no message given", remedy="give message IDs, or use `flowctl queue purge`"
+        )
+    session = session_of(ctx)
+    with session.control() as control:
+        name = queues.find(control, queue, dead=dead)
+        _told(session, name, "removed", queues.remove(control, name, ids, for_good=for_good))
+
+
+@app.command(name="trash", epilog=("flowctl queue trash\nflowctl queue trash --empty"))
+def trash(
+    ctx: typer.Context,
+    empty: Annotated[
+        bool, typer.Option("--empty", help="Permanently delete all messages in the trash.")
+    ] = False,
+    yes: Yes = False,
+) -> None:
+    """List purged messages that can still be restored."""
+    session = session_of(ctx)
+    with session.control() as control:
+        found = bins.listed(control)
+        if not empty:
+            show_table(queue_table(found, control.clock.now()), session.flags)
+            return
+        waiting = sum(row.held for row in found)
+        session.confirm(f"Permanently delete {plural(waiting, 'message')}?", yes=yes)
+        say(session.flags, f"{plural(bins.empty(control), 'queue')} deleted from the trash")
+
+
+@app.command(name="retry", epilog="flowctl queue retry price.total --limit 100")
+def retry(ctx: typer.Context, queue: Queue, ids: Ids = None, limit: Limit = 0) -> None:
+    """Move dead letters of a socket back to their original queues.
+
+    Those of cancelled calls and runs stay: use `flowctl replay` to run them again.
+    """
+    session = session_of(ctx)
+    with session.control() as control:
+        name = queues.find(control, queue, dead=True)
+        moved = queues.retry(control, name, ids or [], limit=limit)
+        for home, count in moved.items():
+            say(session.flags, f"{plural(count, 'message')} moved back to {home}")
+        count = sum(moved.values())
+        if not moved or session.flags.output not in (OutputFormat.TABLE, OutputFormat.WIDE):
+            _told(session, name, "sent back", count)
+        if (not limit or count < limit) and (why := left_out(control, name, ids=ids or [])):
+            say(session.flags, why)
+        tell_unserved(session, control, moved)
+
+
+@app.command(name="move", epilog="flowctl queue move shop.unroutable price.total")
+def move(
+    ctx: typer.Context,
+    source: Queue,
+    target: Annotated[
+        str,
+        typer.Argument(
+            metavar="TARGET",
+            help="Queue, socket or plug to move to.",
+            autocompletion=complete_queue,
+        ),
+    ],
+    ids: Ids = None,
+    limit: Limit = 0,
+) -> None:
+    """Move messages from one queue to another."""
+    session = session_of(ctx)
+    with session.control() as control:
+        origin, goal = queues.find(control, source), queues.find(control, target)
+        count = queues.move(control, origin, goal, ids or [], limit=limit)
+        _told(session, origin, "moved", count)
+        if (not limit or count < limit) and (why := left_out(control, origin, goal, ids or [])):
+            say(session.flags, why)
+        if count and not goal.endswith(DEAD):
+            tell_unserved(session, control, [goal])
+
+
+def tell_unserved(session: Session, control: Control, names: Iterable[str]) -> None:
+    """Report queues that received messages but have no running consumer."""
+    for reason in dict.fromkeys(health.unserved_queue(control, name) for name in names):
+        if reason:
+            say(session.flags, f"not processed yet: {reason}")
+
+
+def _told(session: Session, queue: str, done: str, count: int) -> None:
+    sentence = f"{queue}: {plural(count, 'message')} {done}"
+    show_done(session.flags, "queue", queue, sentence, {"done": done, "count": count})

@@ -1,0 +1,321 @@
+"""`plan`, `apply`, `diff` and `export`: convert between recipes and networks."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from flowctl.cli.frame import exit_codes
+from flowctl.cli.frame.completion import complete_network
+from flowctl.cli.frame.flags import OutputFormat
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import emit, save, say, show_document, show_object
+from flowctl.cli.frame.parameters import Timeout, Wait, Yes, seconds
+from flowctl.cli.frame.session import Session, read_stdin, session_of
+from flowctl.cli.frame.streams import tell
+from flowctl.clock import within
+from flowctl.errors import InvalidInput
+from flowctl.render.networks.changes import diff_text, plan_document, plan_text
+from flowctl.services.cluster import health
+from flowctl.services.control import Control
+from flowctl.services.networks import applying, recipes, versions
+from flowctl.services.networks.recipes import Plan
+from flowctl.services.object_names import the_network
+
+plan_app = command_app()
+apply_app = command_app()
+diff_app = command_app()
+export_app = command_app()
+
+Place = Annotated[
+    str,
+    typer.Argument(
+        metavar="FILE|FOLDER|-", help="Recipe file, or folder with recipes; - reads stdin."
+    ),
+]
+FileOption = Annotated[str, typer.Option("-f", "--file", help="Same as the argument.")]
+Comment = Annotated[
+    str, typer.Option("-m", "--comment", help="Reason for the change, kept with the version.")
+]
+ExitCode = Annotated[
+    bool,
+    typer.Option("--exit-code", help=f"Exit with code {exit_codes.CHANGES} if there are changes."),
+]
+
+
+@plan_app.command(
+    name="plan", epilog=("flowctl plan recipe.yaml\nflowctl plan recipe.yaml --out shop.plan")
+)
+def plan(
+    ctx: typer.Context,
+    place: Place = "",
+    file: FileOption = "",
+    out: Annotated[
+        str, typer.Option("--out", help="Save the plan to this file, for `flowctl apply --plan`.")
+    ] = "",
+    exit_code: ExitCode = False,
+) -> None:
+    """Show what applying a recipe would change, without changing it."""
+    session = session_of(ctx)
+    found = _read(place, file)
+    with session.control() as control:
+        plans = [recipes.with_affected(control, item) for item in applying.plan(control, found)]
+    warn(session, plans)
+    show_plans(session, plans)
+    if out:
+        save(out, recipes.save(plans))
+        say(session.flags, f"plan saved; to apply it: flowctl apply --plan {out}")
+    _leave(plans, exit_code=exit_code)
+
+
+@diff_app.command(
+    name="diff",
+    epilog="flowctl diff recipe.yaml\nflowctl diff shop@12 shop@15",
+)
+def diff(
+    ctx: typer.Context,
+    place: Annotated[
+        str,
+        typer.Argument(
+            metavar="FILE|FOLDER|-|VERSION",
+            help="Recipe file, folder with recipes, - for stdin, or a version such as shop@12.",
+        ),
+    ] = "",
+    version: Annotated[
+        str,
+        typer.Argument(
+            metavar="[VERSION]", help="Newer version to compare with (default: the live network)."
+        ),
+    ] = "",
+    file: FileOption = "",
+    exit_code: ExitCode = False,
+) -> None:
+    """Compare the live network with a recipe or with an earlier version, as a unified diff.
+
+    With a recipe, the diff shows what `flowctl apply` would change; with a version, what was changed
+    since then. A file takes precedence over a version of the same name.
+    """
+    session = session_of(ctx)
+    is_version = not file and versions.is_address(place) and not Path(place).exists()
+    if version and not is_version:
+        raise InvalidInput(
+            f'cannot compare a recipe with "{version}"',
+            remedy="give one recipe, or two versions such as shop@12 shop@15",
+        )
+    found = [] if is_version else _read(place, file)
+    with session.control() as control:
+        if is_version:
+            plans = [versions.compare(control, place, version)]
+            names = place, plans[0].recipe.source if version else "current"
+        else:
+            plans = applying.plan(control, found)
+            warn(session, plans)
+            names = "current", "recipe"
+    if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
+        emit("".join(diff_text(item.changes, *names) for item in plans))
+    else:
+        show_plans(session, plans)
+    _leave(plans, exit_code=exit_code)
+
+
+@apply_app.command(
+    name="apply", epilog=("flowctl apply recipe.yaml --wait\nflowctl apply --plan shop.plan")
+)
+def apply(
+    ctx: typer.Context,
+    place: Place = "",
+    file: FileOption = "",
+    plan_file: Annotated[
+        str, typer.Option("--plan", help="Apply a plan saved with `flowctl plan --out`.")
+    ] = "",
+    comment: Comment = "",
+    yes: Yes = False,
+    wait: Wait = False,
+    timeout: Timeout = "",
+) -> None:
+    """Make networks match their recipes, each in one transaction.
+
+    Objects that a recipe no longer contains are removed. On a terminal, the changes are shown and
+    confirmed first. Each change makes a new version: `flowctl versions` lists them.
+    """
+    session = session_of(ctx)
+    limit = seconds(timeout)
+    if plan_file and (place or file):
+        raise InvalidInput("give a recipe or --plan, not both")
+    found = [] if plan_file else _read(place, file)
+    with session.control() as control:
+        plans = _saved_plans(control, plan_file) if plan_file else applying.plan(control, found)
+        confirm(session, control, plans, "Apply?", yes=yes)
+        carry_out(session, control.commenting(comment), plans, wait=wait, limit=limit)
+
+
+def confirm(
+    session: Session, control: Control, plans: Sequence[Plan], question: str, *, yes: bool
+) -> None:
+    """Print warnings; on a terminal, show the changes and ask for confirmation unless `yes` is set."""
+    warn(session, plans)
+    changing = [item for item in plans if item.changes.changes or item.changes.new]
+    if changing and not yes and session.flags.asks and _is_terminal():
+        tell("".join(_text(recipes.with_affected(control, item)) for item in changing))
+        session.confirm(question, yes=False)
+
+
+def carry_out(
+    session: Session,
+    control: Control,
+    plans: Sequence[Plan],
+    *,
+    wait: bool,
+    limit: float,
+    action: str = "apply",
+) -> None:
+    """Apply plans and report the results; `action` is its name in the change log."""
+    with within(limit or None):
+        since = health.before(control) if wait else health.NOTHING_BEFORE
+        applying.carry_out(control, plans, action, partial(_show_applied, session))
+        if wait:
+            _await_networks(session, control, plans, since, limit)
+
+
+def warn(session: Session, plans: Sequence[Plan]) -> None:
+    """Print the warnings of plans."""
+    for item in plans:
+        for warning in item.warnings:
+            say(session.flags, f"warning: {warning}")
+
+
+def _saved_plans(control: Control, file: str) -> list[Plan]:
+    try:
+        content = Path(file).read_bytes()
+    except OSError as error:
+        raise InvalidInput(f"cannot read {file}: {error.strerror}") from error
+    return applying.reload(control, content, file)
+
+
+def _show_applied(session: Session, applied: applying.Applied) -> None:
+    item = applied.plan
+    for note in applied.notes:
+        say(session.flags, note)
+    if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
+        say(session.flags, applied.sentence)
+    elif session.flags.output is OutputFormat.NAME:
+        emit(f"network/{item.changes.network}\n")
+    else:
+        document = plan_document(item.changes, item.waiting, item.revision)
+        show_object("applied", document, session.flags)
+
+
+def _await_networks(
+    session: Session,
+    control: Control,
+    plans: Sequence[Plan],
+    since: health.Before,
+    limit: float,
+) -> None:
+    for item in plans:
+        said = health.await_network(
+            control,
+            item.changes.network,
+            since=since,
+            timeout=limit,
+            on_change=lambda sentence: say(session.flags, f"waiting: {sentence}"),
+        )
+        say(session.flags, said)
+
+
+@export_app.command(
+    name="export",
+    epilog=("flowctl export shop@12\nflowctl export --from shop.flows:Shop"),
+)
+def export(
+    ctx: typer.Context,
+    network: Annotated[
+        str,
+        typer.Argument(
+            metavar="[NETWORK|VERSION]",
+            help="Network to export (default: the only one), or a version of it such as shop@12.",
+            autocompletion=complete_network,
+        ),
+    ] = "",
+    made_by: Annotated[
+        str,
+        typer.Option(
+            "--from",
+            metavar="MODULE:CLASS",
+            help="Print the recipe of a network class written in Python.",
+        ),
+    ] = "",
+) -> None:
+    """Print the recipe of a network; applying it again changes nothing."""
+    session = session_of(ctx)
+    if made_by:
+        if network:
+            raise InvalidInput("give a network or --from, not both")
+        _show_authored(session, made_by)
+        return
+    with session.control() as control:
+        if versions.is_address(network):
+            _show_text(session, versions.export(control, network))
+            return
+        name = network.removeprefix("network/").removeprefix("net/") or the_network(control)
+        _show_text(session, recipes.export(control, name))
+
+
+def _show_authored(session: Session, made_by: str) -> None:
+    from flowctl.services.networks import python_flows
+
+    _show_text(session, recipes.text(python_flows.load(made_by)))
+
+
+def _show_text(session: Session, text: str) -> None:
+    """Print a recipe as YAML or JSON; `apply` accepts both.
+
+    Raises:
+        InvalidInput: the output format is CSV.
+    """
+    if session.flags.output is OutputFormat.CSV:
+        raise InvalidInput("a recipe cannot be written as CSV", remedy="use -o yaml or -o json")
+    if session.flags.output in (OutputFormat.JSON, OutputFormat.JSONL) or session.flags.jq:
+        show_document(recipes.document(text), session.flags)
+    else:
+        emit(text)
+
+
+def _read(argument: str, option: str) -> list[recipes.Recipe]:
+    if argument and option:
+        raise InvalidInput(f"which recipe: {argument} or {option}?", remedy="name one")
+    place = argument or option
+    if not place:
+        raise InvalidInput("no recipe given", remedy="give a file or folder, or - for stdin")
+    return recipes.read(place, stdin=read_stdin() if place == "-" else b"")
+
+
+def show_plans(session: Session, plans: Sequence[Plan]) -> None:
+    """Print plans without carrying them out."""
+    if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
+        emit("".join(map(_text, plans)))
+        return
+    documents = [
+        plan_document(item.changes, item.waiting, item.revision, item.affected) for item in plans
+    ]
+    names = (f"network/{item.changes.network}" for item in plans if item.changes.changes)
+    show_object("plan", {"items": documents}, session.flags, names)
+
+
+def _text(planned: Plan) -> str:
+    return plan_text(planned.changes, planned.waiting, planned.affected)
+
+
+def _leave(plans: Sequence[Plan], *, exit_code: bool) -> None:
+    if exit_code and any(item.changes.changes or item.changes.new for item in plans):
+        raise typer.Exit(exit_codes.CHANGES)
+
+
+def _is_terminal() -> bool:
+    import sys
+
+    return sys.stdin.isatty()

@@ -1,0 +1,82 @@
+"""`rename`: rename processors and networks."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from flowctl.cli.commands.networks import await_network
+from flowctl.cli.frame.completion import complete_network, complete_processor
+from flowctl.cli.frame.kinds import KindGroup
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import say, show_done
+from flowctl.cli.frame.parameters import Timeout, Wait, seconds
+from flowctl.cli.frame.session import session_of
+from flowctl.services.access import accounts
+from flowctl.services.cluster import health
+from flowctl.services.networks import renaming
+
+app = command_app(group=True, cls=KindGroup)
+
+NewName = Annotated[str, typer.Argument(metavar="NEW", help="New name.")]
+
+
+@app.command(name="processor", epilog="flowctl rename processor price pricing")
+def processor(
+    ctx: typer.Context,
+    name: Annotated[
+        str,
+        typer.Argument(
+            metavar="NAME", help="Name of the processor.", autocompletion=complete_processor
+        ),
+    ],
+    new: NewName,
+    wait: Wait = False,
+    timeout: Timeout = "",
+) -> None:
+    """Rename a processor; its workers continue, and waiting messages move to its new queues.
+
+    Plugs, canvases and deployments of its network follow. Recorded calls keep the old name, and so do the
+    keys of `send --key`: a send that is repeated after the renaming runs again.
+    """
+    session, limit = session_of(ctx), seconds(timeout)
+    with session.control(timeout=limit) as control:
+        since = health.before(control) if wait else health.NOTHING_BEFORE
+        network = renaming.rename_processor(control, name, new)
+        said = f"processor {name} renamed to {new}; use the new name in the recipe, too"
+        show_done(session.flags, "processor", new, said, {"network": network, "formerly": name})
+        if wait:
+            await_network(session, control, network, since, limit)
+
+
+@app.command(name="network", epilog="flowctl rename network shop store")
+def network(
+    ctx: typer.Context,
+    name: Annotated[
+        str,
+        typer.Argument(
+            metavar="NAME", help="Name of the network.", autocompletion=complete_network
+        ),
+    ],
+    new: NewName,
+    wait: Wait = False,
+    timeout: Timeout = "",
+) -> None:
+    """Rename a network with everything in it; waiting messages move to its new queues.
+
+    Its workers are replaced after their running calls. Accounts and tokens that are limited to the network
+    follow it. Recorded calls keep the old name. A `send --key` that is repeated after the renaming runs again.
+    """
+    session, limit = session_of(ctx), seconds(timeout)
+    with session.control(timeout=limit) as control:
+        since = health.before(control) if wait else health.NOTHING_BEFORE
+        left = renaming.rename_network(control, name, new)
+        said = f"network {name} renamed to {new}; use the new name in the recipe, too"
+        show_done(session.flags, "network", new, said, {"formerly": name})
+        if limited := accounts.limited_to(control, new):
+            say(session.flags, f"now limited to {new}: {', '.join(limited)}")
+        if left:
+            say(session.flags, left)
+        if wait:
+            await_network(session, control, new, since, limit)

@@ -1,0 +1,44 @@
+"""`resident`: commands that `flowctl host` runs on a host; they print one line of JSON."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import emit, json_line
+from flowctl.cli.frame.session import read_stdin
+from flowctl.clock import SystemClock
+from flowctl.planning import host_install
+from flowctl.services.hosts import host_daemons
+from flowctl.services.hosts.host_logins import PasswordRequest
+
+app = command_app(group=True)
+
+
+@app.command(name="settle")
+def settle() -> None:
+    """Start the daemons as configured in this installation."""
+    emit(json_line(host_daemons.settle(SystemClock())))
+
+
+@app.command(name="look")
+def look() -> None:
+    """Print the state of the agent."""
+    emit(json_line(host_daemons.look()))
+
+
+@app.command(name="passwd")
+def passwd() -> None:
+    """Carry out the step of a change of passwords that is on stdin."""
+    request = host_install.request(read_stdin(), PasswordRequest)
+    emit(json_line(host_daemons.change_passwords(request)))
+
+
+@app.command(name="leave")
+def leave(
+    purge: Annotated[bool, typer.Option("--purge", help="Include logs and environments.")] = False,
+) -> None:
+    """Stop the daemons and their workers, and print the files to remove."""
+    emit(json_line(host_daemons.leave(SystemClock(), purge=purge)))

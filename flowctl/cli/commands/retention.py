@@ -1,0 +1,178 @@
+"""`gc`: remove expired records and unused images, and set how long each kind of record is kept."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Annotated
+
+import typer
+from msgspec.structs import replace
+
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import say, show_table
+from flowctl.cli.frame.parameters import Yes, seconds
+from flowctl.cli.frame.session import Session, session_of
+from flowctl.errors import Denied, InvalidInput, Refused
+from flowctl.model.cluster.retention import AGES, OF_NETWORKS, Age, Collected
+from flowctl.render.cluster.retention import collected
+from flowctl.services.control import Control
+from flowctl.services.maintenance import unused_images
+from flowctl.services.object_names import scope
+from flowctl.services.records import retention
+from flowctl.text.formatting import duration, first_of, plural, size
+
+app = command_app()
+
+RECORDS = ("calls", "events")
+"""Default kinds of `--older-than`."""
+_NOTABLE = 1024**2
+"""Bytes from which released space is reported."""
+
+
+@app.command(name="gc", epilog=("flowctl gc --dry-run\nflowctl gc --keep calls=14d"))
+def gc(
+    ctx: typer.Context,
+    kinds: Annotated[
+        list[str] | None,
+        typer.Argument(
+            metavar="[KIND]...",
+            help="calls, events, samples (metrics), trash (purged messages), journal (changes), "
+            "images (container images unused for two hours); default: all.",
+        ),
+    ] = None,
+    older_than: Annotated[
+        str,
+        typer.Option(
+            "--older-than",
+            metavar="AGE",
+            help="Use this age once instead of the configured one (without KIND: for calls and events).",
+        ),
+    ] = "",
+    keep: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--keep",
+            metavar="KIND=AGE",
+            help="Set how long to keep a kind, such as calls=14d; KIND= restores the default.",
+        ),
+    ] = None,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Show what would be removed, without removing it.")
+    ] = False,
+    yes: Yes = False,
+) -> None:
+    """Remove expired records and unused container images now.
+
+    The scheduler removes records every minute, and agents remove images after a week without use.
+    A SQLite file shrinks. Postgres uses the space for new records; VACUUM FULL returns it to the disk.
+    """
+    session = session_of(ctx)
+    said = dict(_age(words) for words in keep or [])
+    with session.control() as control:
+        if not dry_run:
+            for kind, age in said.items():
+                _keep(session, control, kind, age)
+            if said and not (kinds or older_than):
+                return
+        network = scope(control)
+        has_images = _has_images(kinds or [], older_than, network)
+        wanted = _wanted(control, kinds or [], older_than, network, said)
+        if older_than and not dry_run:
+            _confirm(session, control, wanted, network, yes=yes)
+        if dry_run:
+            found = retention.survey(control, wanted, network)
+        else:
+            found = retention.collect_now(control, wanted, network)
+        if has_images:
+            found += _images(session, control, older_than, is_asked=bool(kinds), is_dry_run=dry_run)
+        show_table(collected(found, control.clock.now(), is_done=not dry_run), session.flags)
+        if not dry_run:
+            _release_space(session, control)
+
+
+def _release_space(session: Session, control: Control) -> None:
+    try:
+        released = retention.release_space(control)
+    except Refused as error:
+        say(session.flags, f"{error.message}; {error.remedy}")
+    else:
+        if released >= _NOTABLE:
+            say(session.flags, f"{size(released)} returned to the disk")
+
+
+def _confirm(
+    session: Session, control: Control, wanted: list[Age], network: str, *, yes: bool
+) -> None:
+    """Ask whether to delete these records; images can be pulled again."""
+    if wanted:
+        total = sum(part.count for part in retention.survey(control, wanted, network))
+        session.confirm(f"Permanently delete {plural(total, 'record')}?", yes=yes)
+
+
+def _has_images(kinds: list[str], older_than: str, network: str) -> bool:
+    """Return whether unused images are to be removed, too."""
+    if not kinds:
+        return not older_than and not network
+    if network and unused_images.KIND in kinds:
+        raise InvalidInput(
+            "images belong to no network", remedy=f"with a network use {', '.join(OF_NETWORKS)}"
+        )
+    return unused_images.KIND in kinds
+
+
+def _images(
+    session: Session, control: Control, older_than: str, *, is_asked: bool, is_dry_run: bool
+) -> list[Collected]:
+    """Have the agents remove unused images; without `is_asked` only if there are any that can."""
+    if not is_asked and not unused_images.agents(control):
+        return []
+    age = max(seconds(older_than) if older_than else 0.0, unused_images.LEAST_AGE)
+    try:
+        unused = unused_images.collect(control, age, is_dry_run=is_dry_run)
+    except Denied:
+        if is_asked:
+            raise
+        return []  # the account is limited to networks, and hosts belong to none
+    if unused.silent:
+        say(session.flags, f"{first_of(unused.silent)} did not report unused images")
+    kind, who = unused_images.KIND, control.who
+    return [Collected(kind=kind, older_than=age, who=who, count=unused.count)]
+
+
+def _age(words: str) -> tuple[str, float]:
+    """Parse KIND=AGE; an empty age, returned as 0, restores the default."""
+    kind, equals, text = words.partition("=")
+    if not equals:
+        raise InvalidInput(f'expected KIND=AGE, got "{words}"', remedy="write calls=14d")
+    retention.check([kind])
+    if text and not seconds(text):
+        raise InvalidInput(f"the age of {kind} must be above zero", remedy=f"write {kind}=1h")
+    return kind, seconds(text)
+
+
+def _keep(session: Session, control: Control, kind: str, age: float) -> None:
+    retention.keep(control, kind, age)
+    how = f"for {duration(age)}" if age else "for the default time"
+    say(session.flags, f"{kind}: kept {how}")
+
+
+def _wanted(
+    control: Control, kinds: list[str], older_than: str, network: str, said: Mapping[str, float]
+) -> list[Age]:
+    """Return the kinds of records to collect with their ages; `said` holds ages not yet stored."""
+    records = [kind for kind in kinds if kind != unused_images.KIND]
+    if kinds and not records:
+        return []
+    retention.check(records, network)
+    unnamed = RECORDS if older_than else OF_NETWORKS if network else AGES
+    who = control.who
+    found = [
+        replace(age, seconds=said[age.kind] or AGES[age.kind], who=who if said[age.kind] else "")
+        if age.kind in said
+        else age
+        for age in retention.ages(control)
+        if age.kind in (records or unnamed)
+    ]
+    if not older_than:
+        return found
+    return [replace(age, seconds=seconds(older_than), who=who) for age in found]

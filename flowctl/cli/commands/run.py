@@ -1,0 +1,234 @@
+"""`run`: run a recipe locally from start to end."""
+
+from __future__ import annotations
+
+import signal
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from typing import Annotated, Any
+
+import typer
+
+from flowctl.cli.frame import exit_codes
+from flowctl.cli.frame.completion import complete_call
+from flowctl.cli.frame.flags import OutputFormat
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import emit, emit_json, json_line, say, show_object, show_rows
+from flowctl.cli.frame.parameters import Timeout, seconds
+from flowctl.cli.frame.progress import Progressing
+from flowctl.cli.frame.session import Session, read_stdin, session_of
+from flowctl.clock import within
+from flowctl.errors import InvalidInput
+from flowctl.model.local_run import Ending, SocketInputs
+from flowctl.model.synonyms import option
+from flowctl.render.basics.results import result_text
+from flowctl.render.basics.table import builtin
+from flowctl.render.calls.call_tables import body_value, failure_text
+from flowctl.services.control import Control
+from flowctl.services.local import local as local_run
+from flowctl.services.local import run_recipe, trials
+from flowctl.services.networks import embedded_recipes, recipes
+from flowctl.text.formatting import duration, one_line, plural, printable
+
+app = command_app()
+
+RecipePlace = Annotated[
+    str, typer.Argument(metavar="RECIPE", help="Recipe file, folder with one, or - for stdin.")
+]
+Inputs = Annotated[
+    list[str] | None,
+    typer.Option(
+        "-i",
+        "--input",
+        help="Input as SOCKET=JSON, SOCKET=@FILE or SOCKET=- for stdin (repeatable).",
+    ),
+]
+Recorded = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--from",
+        metavar="CALL",
+        help="Use the input of a recorded call of the current cluster (repeatable).",
+        autocompletion=complete_call,
+    ),
+]
+
+
+@app.command(
+    name="run",
+    epilog=(
+        "flowctl run recipe.yaml --input 'price.total={\"id\": 7}'\n"
+        "flowctl run recipe.yaml --local --pdb"
+    ),
+)
+def run(
+    ctx: typer.Context,
+    recipe: RecipePlace,
+    inputs: Inputs = None,
+    cpus: Annotated[
+        int,
+        typer.Option(
+            *option("slots"),
+            min=0,
+            help="Slots (concurrent calls) to offer; 0: as many as the recipe needs.",
+        ),
+    ] = 0,
+    here: Annotated[
+        bool, typer.Option("--here", help="Use FLOWCTL_HOME instead of a temporary folder.")
+    ] = False,
+    keep: Annotated[
+        bool, typer.Option("--keep", help="Keep the temporary folder after the run.")
+    ] = False,
+    timeout: Timeout = "",
+    local: Annotated[
+        bool,
+        typer.Option(
+            "--local", help="Run in a single process without daemons, so that breakpoint() works."
+        ),
+    ] = False,
+    post_mortem: Annotated[
+        bool, typer.Option("--pdb", help="With --local: open the debugger at the first failure.")
+    ] = False,
+    recorded: Recorded = None,
+) -> None:
+    """Run a recipe in a temporary instance, send it the given input, print the results and stop."""
+    session = session_of(ctx)
+    limit = seconds(timeout)
+    _refuse_mix(local=local, here=here, cpus=cpus, post_mortem=post_mortem)
+    found, given = embedded_recipes.whole(
+        one_recipe(recipe), given_inputs(session, inputs, recorded), session.control
+    )
+    # SIGTERM must clean up as Ctrl-C does.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    with _control(session, here=here, keep=keep) as control:
+        if local:
+            with within(limit or None):
+                harvest, ending = local_run.execute(
+                    control, found, given, timeout=limit, post_mortem=post_mortem
+                )
+        else:
+            harvest, ending = _run(session, control, found, given, cpus, limit), None
+        _show(session, harvest)
+        _tell_local(session, ending)
+    if harvest.count.failed:
+        raise typer.Exit(exit_codes.FAILED)
+
+
+def _refuse_mix(*, local: bool, here: bool, cpus: int, post_mortem: bool) -> None:
+    if local and (here or cpus):
+        raise InvalidInput("--local cannot be combined with --here or --slots")
+    if post_mortem and not local:
+        raise InvalidInput("--pdb needs --local", remedy="add --local")
+
+
+def _run(
+    session: Session,
+    control: Control,
+    found: recipes.Recipe,
+    given: list[SocketInputs],
+    cpus: int,
+    limit: float,
+) -> run_recipe.RunResults:
+    with (
+        run_recipe.running_daemons(
+            control.settings, control, cpus=cpus or run_recipe.needed_slots(found.spec)
+        ),
+        Progressing(session.flags, control.clock) as progress,
+        within(limit or None),  # innermost: the daemons are stopped however late it is
+    ):
+        return run_recipe.execute(control, found, given, timeout=limit, on_progress=progress.update)
+
+
+def given_inputs(
+    session: Session, inputs: Sequence[str] | None, recorded: Sequence[str] | None
+) -> list[SocketInputs]:
+    """Return the inputs of `--input` and `--from`."""
+    found = [run_recipe.read_feed(text, stdin=read_stdin) for text in inputs or ()]
+    if recorded:
+        with session.control() as control:
+            found += [trials.input_of(control, name.removeprefix("call/")) for name in recorded]
+    return found
+
+
+def one_recipe(place: str) -> recipes.Recipe:
+    """Read the only recipe in a file, a folder or stdin."""
+    found = recipes.read(place, stdin=read_stdin() if place == "-" else b"")
+    if len(found) > 1:
+        raise InvalidInput(
+            f"{place} contains {len(found)} recipes",
+            remedy="name one of " + ", ".join(r.source for r in found),
+        )
+    return found[0]
+
+
+@contextmanager
+def _control(session: Session, *, here: bool, keep: bool) -> Iterator[Control]:
+    if here:
+        with session.control() as control:
+            yield control
+        return
+    with run_recipe.private_home(keep=keep) as settings:
+        if keep:
+            say(session.flags, f"home: {settings.paths.config.parent}")
+        with run_recipe.private_control(settings, "flowctl run") as control:
+            yield control
+
+
+def _show(session: Session, harvest: run_recipe.RunResults) -> None:
+    values = {
+        socket: [body_value(result.content_type, result.body) for result in found]
+        for socket, found in harvest.results.items()
+    }
+    rows = [{"socket": name, "result": value} for name in values for value in values[name]]
+    if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
+        emit(_text(values))
+    elif session.flags.output is OutputFormat.JSONL:
+        emit_json("".join(map(json_line, rows)))
+    elif session.flags.output is OutputFormat.CSV:
+        show_rows(rows, session.flags)
+    elif session.flags.output is OutputFormat.NAME:
+        emit(f"run/{harvest.run_id}\n")
+    else:
+        show_object("run", _document(harvest, values), session.flags)
+    _tell_end(session, harvest)
+
+
+def _tell_local(session: Session, ending: Ending | None) -> None:
+    if ending is None:
+        return
+    if ending.dead:
+        say(session.flags, f"{plural(ending.dead, 'message')} moved to dead letters")
+    if ending.waited:
+        say(session.flags, f"{duration(ending.waited)} of delays skipped")
+    sys.stderr.flush()
+
+
+def _text(values: dict[str, list[Any]]) -> str:
+    if len(values) == 1:
+        return result_text(next(iter(values.values())))
+    return "\n".join(f"{socket}\n{result_text(found)}" for socket, found in values.items())
+
+
+def _document(harvest: run_recipe.RunResults, values: dict[str, list[Any]]) -> dict[str, Any]:
+    return {
+        "id": harvest.run_id,
+        "seconds": round(harvest.seconds, 3),
+        "count": builtin(harvest.count),
+        "results": values,
+        "failures": builtin(harvest.failures),
+    }
+
+
+def _tell_end(session: Session, harvest: run_recipe.RunResults) -> None:
+    count = harvest.count
+    failed = f", {count.failed:,} failed" if count.failed else ""
+    say(session.flags, f"{plural(count.calls, 'call')}{failed} in {duration(harvest.seconds)}")
+    if count.waiting:
+        say(session.flags, f"{plural(count.waiting, 'value')} still waiting in joins")
+    for call in harvest.failures[:10]:
+        said = printable(one_line(failure_text(call), 120))
+        say(session.flags, f"failed: {call.socket}: {said}")
+    if count.failed > 10:
+        say(session.flags, f"... and {count.failed - 10:,} more")
+    sys.stderr.flush()

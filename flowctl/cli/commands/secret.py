@@ -1,0 +1,138 @@
+"""`secret`: values that functions find in environment variables."""
+
+from __future__ import annotations
+
+import sys
+from typing import Annotated
+
+import typer
+
+from flowctl.cli.frame.batch import for_each
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import say, show_done, show_table
+from flowctl.cli.frame.parameters import NoPrompt, Wait
+from flowctl.cli.frame.session import Session, read_text, session_of
+from flowctl.errors import InvalidInput
+from flowctl.render.networks.secret import secrets
+from flowctl.services.access import secret_values
+from flowctl.services.cluster import health
+from flowctl.text.formatting import first_of, plural
+
+app = command_app(group=True)
+
+_NAME = "[NETWORK/]NAME"
+
+
+@app.command(
+    name="set",
+    epilog="flowctl secret set shop/stripe-key\nflowctl secret set shop/stripe-key < key.txt",
+)
+def set_(
+    ctx: typer.Context,
+    name: Annotated[str, typer.Argument(metavar=_NAME, help="Name of the secret.")],
+    wait: Wait = False,
+) -> None:
+    """Set the value of a secret, read from a prompt or from stdin.
+
+    One newline at the end of stdin is removed. Processors that use the secret get new executors; a
+    recipe refers to it with `env: {STRIPE_KEY: {secret: stripe-key}}`.
+    """
+    session = session_of(ctx)
+    value = _read_value(session, name)
+    with session.control() as control:
+        since = health.before(control) if wait else health.NOTHING_BEFORE
+        secret, users = secret_values.set_value(control, name, value)
+        restarted = f"; new executors for {first_of(users)}" if users else ""
+        sentence, document = f"secret {secret} set{restarted}", {"used_by": users}
+        show_done(session.flags, "secret", secret, sentence, document)
+        if wait and users:
+            network = secret.partition("/")[0]
+            said = health.await_processors(
+                control,
+                [(network, user) for user in users],
+                since=since,
+                on_change=lambda sentence: say(session.flags, f"waiting: {sentence}"),
+            )
+            say(session.flags, said)
+
+
+@app.command(name="ls", epilog="flowctl secret ls")
+def ls(ctx: typer.Context) -> None:
+    """List the names of secrets and the processors that use them; values are never shown."""
+    session = session_of(ctx)
+    with session.control() as control:
+        show_table(secrets(secret_values.listed(control), control.clock.now()), session.flags)
+
+
+@app.command(name="rm", epilog="flowctl secret rm shop/stripe-key")
+def rm(
+    ctx: typer.Context,
+    names: Annotated[list[str], typer.Argument(metavar=f"{_NAME}...", help="Names of secrets.")],
+    force: Annotated[
+        bool,
+        typer.Option(
+            "--force", help="Delete a secret that processors use; they stop until it is set."
+        ),
+    ] = False,
+    _yes: NoPrompt = False,
+) -> None:
+    """Delete secrets."""
+    session = session_of(ctx)
+    with session.control() as control:
+
+        def delete(name: str) -> None:
+            secret = secret_values.delete(control, name, force=force)
+            show_done(
+                session.flags, "secret", secret, f"secret {secret} deleted", {"done": "deleted"}
+            )
+
+        for_each(names, delete)
+
+
+@app.command(name="new-key", epilog="flowctl secret new-key")
+def new_key(ctx: typer.Context) -> None:
+    """Create the key that encrypts secrets from now on, and store it on this machine.
+
+    A cluster on one machine gets its first key automatically. Agents on other hosts need a copy of the
+    key file: run `flowctl host install` for them again. Existing values keep their key until
+    `flowctl secret reencrypt`.
+    """
+    session = session_of(ctx)
+    with session.control() as control:
+        key = secret_values.new_key(control)
+    file = str(session.settings.secret_keys)
+    show_done(session.flags, "secret-key", key.id, f"key {key.id} added to {file}", {"file": file})
+
+
+@app.command(name="reencrypt", epilog="flowctl secret reencrypt")
+def reencrypt(ctx: typer.Context) -> None:
+    """Encrypt all values with the newest key, so that older keys can be removed.
+
+    Run it on a machine that has the old and the new key, after all hosts with agents have the new one.
+    Values do not change, and functions keep running.
+    """
+    session = session_of(ctx)
+    with session.control() as control:
+        key, changed = secret_values.reencrypt(control)
+    said = f"{plural(len(changed), 'secret')} encrypted with key {key}"
+    sentence = said if changed else f"all secrets are already encrypted with key {key}"
+    show_done(session.flags, "secret-key", key, sentence, {"secrets": changed})
+
+
+def _read_value(session: Session, name: str) -> str:
+    """Return the value from stdin, or from two prompts that do not show it.
+
+    Raises:
+        InvalidInput: it is not text, the two entries differ, or prompts are disabled.
+    """
+    if not sys.stdin.isatty():
+        value = read_text("-")
+        return value.removesuffix("\r\n" if value.endswith("\r\n") else "\n")
+    if not session.flags.asks:
+        raise InvalidInput("no value given", remedy=f"flowctl secret set {name} < FILE")
+    import getpass
+
+    value = getpass.getpass(f"Value of {name}: ", stream=sys.stderr)
+    if getpass.getpass("Again: ", stream=sys.stderr) != value:
+        raise InvalidInput("the two values differ: nothing was changed")
+    return value

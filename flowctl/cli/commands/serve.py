@@ -1,0 +1,80 @@
+"""`serve`: the HTTP API."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Annotated
+
+import typer
+
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.listening import BehindProxy, Certificate, Key, is_unencrypted
+from flowctl.cli.frame.output import say
+from flowctl.cli.frame.parameters import seconds
+from flowctl.cli.frame.session import session_of
+from flowctl.errors import InvalidInput, Misconfigured
+from flowctl.process import log
+from flowctl.recipe.syntax.units import parse_size
+from flowctl.services.access import accounts
+
+app = command_app()
+
+
+def _body_size(text: str) -> int:
+    with suppress(ValueError):
+        if (size := parse_size(text)) > 0:
+            return size
+    raise InvalidInput(f'--max-body: invalid size "{text}"', remedy="write 500K or 20MB")
+
+
+@app.command(
+    name="serve",
+    epilog="flowctl serve\nflowctl serve --host 0.0.0.0 --certificate cert.pem --key key.pem",
+)
+def serve(
+    ctx: typer.Context,
+    host: Annotated[str, typer.Option("--host", help="Address to listen on.")] = "127.0.0.1",
+    port: Annotated[
+        int, typer.Option("--port", min=0, max=65535, help="Port to listen on; 0: any free port.")
+    ] = 8080,
+    certificate: Certificate = "",
+    key: Key = "",
+    behind_proxy: BehindProxy = False,
+    max_body: Annotated[
+        str,
+        typer.Option(
+            "--max-body", metavar="SIZE", help="Maximum size of a request: bytes, or such as 20MB."
+        ),
+    ] = "10000000",
+    max_wait: Annotated[
+        str, typer.Option("--max-wait", help="Maximum time that a request waits for a result.")
+    ] = "60s",
+    max_requests: Annotated[
+        int, typer.Option("--max-requests", min=1, help="Maximum number of parallel requests.")
+    ] = 200,
+) -> None:
+    """Serve the HTTP API until Ctrl-C: call sockets, read status and records, follow events.
+
+    Every request needs a token (`flowctl token add`). The documentation is at the address that is
+    printed, the OpenAPI description at /openapi.json.
+    """
+    session, body = session_of(ctx), _body_size(max_body)
+    try:
+        from flowctl.api.server import Limits, Options
+        from flowctl.api.server import serve as run
+    except ModuleNotFoundError as error:
+        raise Misconfigured(
+            f"the HTTP API needs the package {error.name}",
+            remedy="install flowctl with the extra `api`",
+        ) from error
+    if is_unencrypted(host, certificate, key, behind_proxy=behind_proxy):
+        say(
+            session.flags,
+            "warning: tokens are sent unencrypted; add --certificate, or --behind-proxy if a proxy adds TLS",
+        )
+    with session.control() as control:  # creates or checks the database
+        accounts.check_logins_possible(control)
+    log.set_up(session.settings.log_level, session.settings.log_format)
+    limits = Limits(body=body, wait=seconds(max_wait), requests=max_requests)
+    options = Options(host, port, certificate, key, limits)
+    run(session.settings, options, lambda address: say(session.flags, f"serving {address}"))

@@ -1,0 +1,293 @@
+"""`ls`, `show` and `get`: list objects of a kind, or show objects in detail."""
+
+from collections.abc import Callable
+from functools import partial
+from typing import Annotated
+
+import typer
+from msgspec.structs import replace
+
+from flowctl.cli.frame.batch import for_each
+from flowctl.cli.frame.flags import OutputFormat
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import (
+    emit,
+    is_for_programs,
+    is_given,
+    is_whole,
+    show_object,
+    show_sheet,
+    show_table,
+    show_whole,
+)
+from flowctl.cli.frame.parameters import Since, Targets, Watch, moment
+from flowctl.cli.frame.session import Session, session_of
+from flowctl.cli.frame.watch import watch
+from flowctl.config import toml_source
+from flowctl.errors import InvalidInput
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.networks.naming import nearest
+from flowctl.model.states import ACTIVE, CallStatus
+from flowctl.presenters import kinds
+from flowctl.presenters.selection import Selection
+from flowctl.render.basics.columns import ordered, picked
+from flowctl.render.basics.kinds import address, plural_of
+from flowctl.render.basics.layouts import FILE as LAYOUTS
+from flowctl.render.basics.layouts import Layouts, layouts_of
+from flowctl.render.basics.table import Table
+from flowctl.render.networks import flow_tables as flow_views
+from flowctl.services.control import Control
+
+ls_app = command_app()
+show_app = command_app()
+get_app = command_app()
+
+Page = Annotated[int, typer.Option("-p", "--page", min=1, help="calls: page to show.")]
+Rows = Annotated[
+    int,
+    typer.Option(
+        "-r", "--rows", min=1, max=10_000, help="calls, runs, changes, versions: number of rows."
+    ),
+]
+Unfinished = Annotated[
+    bool, typer.Option("-u", "--unfinished", help="calls: only unfinished ones.")
+]
+Ascending = Annotated[bool, typer.Option("-a", "--ascending", help="calls: oldest first.")]
+Status = Annotated[
+    list[str] | None,
+    typer.Option("--status", help="calls: only with this status, such as failed (repeatable)."),
+]
+Run = Annotated[str, typer.Option("-t", "--run", help="calls: only those of this run.")]
+Socket = Annotated[str, typer.Option("-s", "--socket", help="calls: only those of this socket.")]
+Processor = Annotated[str, typer.Option("--processor", help="Only objects of this processor.")]
+All = Annotated[bool, typer.Option("--all", help="queues: include the trash.")]
+Agent = Annotated[str, typer.Option("--agent", help="Only objects on this agent.")]
+
+_CALLS = ("call",)
+_TAKEN_BY = {
+    "page": _CALLS,
+    "rows": ("call", "run", "change", "version"),
+    "unfinished": _CALLS,
+    "ascending": _CALLS,
+    "status": _CALLS,
+    "run": _CALLS,
+    "socket": _CALLS,
+    "since": _CALLS,
+    "processor": ("socket", "join", "deployment", "worker", "call", "version"),
+    "agent": ("deployment", "worker"),
+    "everything": ("queue",),
+}
+"""Options of `ls` that apply only to some kinds, with those kinds."""
+
+
+@ls_app.command(
+    name="ls", epilog=("flowctl ls processors\nflowctl ls calls --status failed --since 1h")
+)
+def ls(
+    ctx: typer.Context,
+    what: Targets,
+    page: Page = 1,
+    rows: Rows = 10,
+    unfinished: Unfinished = False,
+    ascending: Ascending = False,
+    status: Status = None,
+    run: Run = "",
+    socket: Socket = "",
+    processor: Processor = "",
+    agent: Agent = "",
+    since: Since = "",
+    everything: All = False,
+    follow: Watch = False,
+) -> None:
+    """List objects of a kind; `ls network NAME` draws a network as a tree."""
+    session = session_of(ctx)
+    targets = address(what)
+    for kind in {kind for kind, name in targets if not name}:
+        _check_options(ctx, kind)
+    with session.control() as control:
+        wanted = CallFilter(
+            status=_statuses(status or [], unfinished=unfinished),
+            run_id=run,
+            socket=socket,
+            processor=processor,
+            since=moment(since, control.clock.now()),
+            ascending=ascending,
+        )
+        selection = Selection(
+            processor=processor, agent=agent, trash=everything, calls=wanted, page=page, rows=rows
+        )
+        is_page = not is_whole(ctx, session.flags, "page", "rows")
+
+        def one(kind: str, name: str) -> None:
+            if name:
+                _show_one(session, control, kind, name)
+            elif follow:
+                watch(control, partial(_listing, session, control, kind, selection), session.flags)
+            else:
+                list_kind(session, control, kind, selection, is_page=is_page)
+
+        _each(session, targets, one)
+
+
+def _check_options(ctx: typer.Context, kind: str) -> None:
+    """Reject an option that does not apply to a kind, since it would not filter the listing."""
+    for name, accepted in _TAKEN_BY.items():
+        if kind not in accepted and is_given(ctx, name):
+            option = "--all" if name == "everything" else f"--{name}"
+            known = ", ".join(plural_of(word) for word in accepted)
+            raise InvalidInput(
+                f"{option} is for {known}, not for {plural_of(kind)}",
+                remedy="use --filter, which works for every kind",
+            )
+
+
+def _each(
+    session: Session, targets: list[tuple[str, str]], act: Callable[[str, str], None]
+) -> None:
+    pairs = {f"{kind}/{name}": (kind, name) for kind, name in targets}
+    for_each(list(pairs), lambda word: act(*pairs[word]))
+
+
+def list_kind(
+    session: Session,
+    control: Control,
+    kind: str,
+    which: Selection | None = None,
+    *,
+    is_page: bool = False,
+) -> None:
+    """Show the listing of a kind; all commands that list objects use it.
+
+    Tables contain one page, other formats everything, unless `is_page` is set.
+
+    Raises:
+        NotFound: it is empty because an object named in its filters does not exist.
+    """
+    which = which or Selection()
+    if is_for_programs(session.flags) and not is_page:
+        _list_whole(session, control, kind, which)
+        return
+    table = _listing(session, control, kind, which)
+    if not table.rows:
+        _refuse_unknown(control, kind, which)
+    show_table(table, session.flags)
+
+
+def _refuse_unknown(control: Control, kind: str, which: Selection) -> None:
+    from flowctl.presenters import empty_listing  # rarely needed
+
+    empty_listing.check(control, kind, which)
+
+
+def _layouts(session: Session) -> Layouts:
+    return layouts_of(toml_source.read(session.settings.paths.config.parent / LAYOUTS))
+
+
+def _list_whole(session: Session, control: Control, kind: str, which: Selection) -> None:
+    flags, listing = session.flags, f"ls.{plural_of(kind)}"
+    looks = _layouts(session)
+    look = looks.of(listing)
+    sort = flags.sort or ("" if flags.columns else look.sort)
+    if kind == "call":  # the database sorts them
+        which, sort = _sorted(which, flags.sort or look.sort), ""
+    tables = kinds.whole(control, kind, which)
+    if not flags.columns:
+        tables = (
+            picked(table, look.columns) if looks.checked(listing, table).columns else table
+            for table in tables
+        )
+    flags = replace(flags, sort=sort)
+    show_whole(tables, flags, lambda: _refuse_unknown(control, kind, which))
+
+
+def _listing(
+    session: Session, control: Control, kind: str, which: Selection | None = None
+) -> Table:
+    """Return a page of a listing with the columns and the order of the command line or of `views.toml`."""
+    looks, listing = _layouts(session), f"ls.{plural_of(kind)}"
+    flags, which = session.flags, which or Selection()
+    if kind == "call":  # calls are paged: sort all of them, not one page
+        which = _sorted(which, flags.sort or looks.of(listing).sort)
+    results = is_for_programs(flags) or "result" in flags.columns.split(",")
+    table = kinds.page(control, kind, replace(which, results=results))
+    if flags.output is OutputFormat.WIDE or flags.columns:
+        return table
+    look = looks.checked(listing, table)
+    if look.sort and not flags.sort:
+        table = ordered(table, look.sort)
+    return picked(table, look.columns) if look.columns else table
+
+
+def _sorted(which: Selection, sort: str) -> Selection:
+    return replace(which, calls=replace(which.calls, sort=sort))
+
+
+def _statuses(words: list[str], *, unfinished: bool) -> tuple[CallStatus, ...]:
+    if unfinished:
+        return (*ACTIVE, CallStatus.WAITING)
+    known = {status.value: status for status in CallStatus}
+    for word in words:
+        if word not in known:
+            near = nearest(word, known)
+            hint = f' (did you mean "{near}"?)' if near else ""
+            raise InvalidInput(
+                f'invalid call status "{word}"{hint}', remedy="one of " + ", ".join(known)
+            )
+    return tuple(known[word] for word in words)
+
+
+def _show_one(session: Session, control: Control, kind: str, name: str) -> None:
+    if kind == "network":
+        _tree(session, control, name)
+    else:
+        show_sheet(kinds.sheet(control, kind, name), session.flags)
+
+
+def _tree(session: Session, control: Control, name: str) -> None:
+    from flowctl.services.networks import networks  # listings do not need it
+
+    whole = networks.topology(control, name)
+    if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
+        emit(flow_views.tree(whole, networks.hosts(control, name)))
+    else:
+        show_object("network", flow_views.document_of(whole), session.flags, [name])
+
+
+@show_app.command(
+    name="show", epilog=("flowctl show processor price\nflowctl show agent/host1 -o yaml")
+)
+def show(ctx: typer.Context, what: Targets) -> None:
+    """Show the details of one or more objects."""
+    session = session_of(ctx)
+    targets = address(what)
+    for kind, name in targets:
+        if not name:
+            raise InvalidInput(
+                f"which {kind}?", remedy=f"flowctl ls {kind}, or flowctl show {kind} NAME"
+            )
+    with session.control() as control:
+
+        def one(kind: str, name: str) -> None:
+            sheet = kinds.sheet(control, kind, name)
+            if (kind, name) != targets[0] and session.flags.output is OutputFormat.TABLE:
+                emit("\n")
+            show_sheet(sheet, session.flags)
+
+        _each(session, targets, one)
+
+
+@get_app.command(name="get", epilog=("flowctl get processors\nflowctl get processor price"))
+def get(ctx: typer.Context, what: Targets, follow: Watch = False) -> None:
+    """List objects of a kind, or show the named ones."""
+    session = session_of(ctx)
+    with session.control() as control:
+
+        def one(kind: str, name: str) -> None:
+            if name:
+                show_sheet(kinds.sheet(control, kind, name), session.flags)
+            elif follow:
+                watch(control, partial(_listing, session, control, kind), session.flags)
+            else:
+                list_kind(session, control, kind)
+
+        _each(session, address(what), one)

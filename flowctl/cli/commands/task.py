@@ -1,0 +1,98 @@
+"""`task`: list tasks, the functions of sockets, and show or override their code."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from flowctl.cli.commands.show import list_kind
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import emit, is_for_programs, show_done, show_object, show_table
+from flowctl.cli.frame.session import read_code, session_of
+from flowctl.clock import SystemClock
+from flowctl.errors import FlowError, InvalidInput
+from flowctl.render.networks.functions import functions as view
+from flowctl.services.editing.editor import edited, kept
+from flowctl.services.networks import tasks
+
+app = command_app(group=True)
+
+Name = Annotated[
+    str, typer.Argument(metavar="PROCESSOR.FUNCTION", help="Task, the function of a socket.")
+]
+Reset = Annotated[bool, typer.Option("--reset", help="Restore the original code.")]
+
+
+@app.command(name="ls", epilog="flowctl task ls")
+def ls(ctx: typer.Context) -> None:
+    """List tasks, as reported by workers."""
+    session = session_of(ctx)
+    with session.control() as control:
+        list_kind(session, control, "task")
+
+
+@app.command(
+    name="functions", epilog=("flowctl task functions shop.py\nflowctl task functions price")
+)
+def functions(
+    ctx: typer.Context,
+    place: Annotated[
+        str, typer.Argument(metavar="FILE.py|PROCESSOR|SOCKET", help="Module to read.")
+    ],
+) -> None:
+    """List the functions of a module with their parameters, without importing it."""
+    session = session_of(ctx)
+    if place.partition(":")[0].endswith(".py"):
+        show_table(view(tasks.in_file(place), SystemClock().now()), session.flags)
+        return
+    with session.control() as control:
+        show_table(view(tasks.listed(control, place), control.clock.now()), session.flags)
+
+
+@app.command(
+    name="code",
+    epilog=("flowctl task code price.total\nflowctl task code price.total --set total.py"),
+)
+def code(
+    ctx: typer.Context,
+    name: Name,
+    given: Annotated[
+        str,
+        typer.Option(
+            "--set", metavar="FILE|-", help="Override the code with this file; - reads stdin."
+        ),
+    ] = "",
+    reset: Reset = False,
+) -> None:
+    """Print the current code of a task, or override it."""
+    session = session_of(ctx)
+    if given and reset:
+        raise InvalidInput("give --set or --reset, not both")
+    text = read_code(given) if given else ""
+    with session.control() as control:
+        if not (given or reset):
+            source = tasks.code(control, name).rstrip("\n") + "\n"
+            if is_for_programs(session.flags):
+                show_object("task", {"name": name, "code": source}, session.flags, [f"task/{name}"])
+            else:
+                emit(source)
+            return
+        found = tasks.override(control, name, text)
+    said = "restored to its original code" if reset else "overridden"
+    show_done(session.flags, "task", found.name, f"task {found.name} {said}", {})
+
+
+@app.command(name="edit", epilog="flowctl task edit price.total")
+def edit(ctx: typer.Context, name: Name) -> None:
+    """Override the code of a task in $EDITOR; the source file is not changed."""
+    session = session_of(ctx)
+    with session.control() as control:
+        text = edited(tasks.code(control, name), ".py")
+        try:
+            found = tasks.override(control, name, text)
+        except FlowError as error:
+            place = kept(text, ".py")
+            error.remedy = f"correct your code and run: flowctl task code {name} --set {place}"
+            raise
+    show_done(session.flags, "task", found.name, f"task {found.name} overridden", {})

@@ -1,0 +1,98 @@
+"""`token`: tokens of the HTTP API."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Annotated
+
+import typer
+
+from flowctl.cli.frame.batch import for_each
+from flowctl.cli.frame.flags import OutputFormat
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import emit, say, show_document, show_done, show_table
+from flowctl.cli.frame.parameters import NoPrompt, seconds
+from flowctl.cli.frame.session import session_of
+from flowctl.model.cluster.access import Role
+from flowctl.render.basics.table import VERSION, builtin
+from flowctl.render.cluster.access import tokens as tokens_view
+from flowctl.services.access import tokens
+
+app = command_app(group=True)
+
+
+class TokenRole(StrEnum):
+    """The roles of people."""
+
+    VIEWER = Role.VIEWER
+    OPERATOR = Role.OPERATOR
+    DEVELOPER = Role.DEVELOPER
+    ADMIN = Role.ADMIN
+
+
+@app.command(
+    name="add",
+    epilog="flowctl token add webshop --role operator --network shop --expires 90d",
+)
+def add(
+    ctx: typer.Context,
+    name: Annotated[str, typer.Argument(metavar="NAME", help="Name of the program or person.")],
+    role: Annotated[
+        TokenRole,
+        typer.Option(
+            "--role",
+            help="viewer reads; operator also calls sockets, starts, stops and scales; developer also changes recipes; admin may do everything.",
+        ),
+    ] = TokenRole.VIEWER,
+    expires: Annotated[
+        str,
+        typer.Option(
+            "--expires", metavar="TIME", help="Lifetime, such as 90d (default: unlimited)."
+        ),
+    ] = "",
+) -> None:
+    """Create a token and print it once; only its hash is stored.
+
+    With --network it is valid for that network only, or for several: --network shop,orders.
+    """
+    session = session_of(ctx)
+    networks = [name for name in session.flags.network.split(",") if name]
+    with session.control() as control:
+        token, secret = tokens.add(control, name, Role(role), networks, seconds(expires))
+    if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE, OutputFormat.NAME):
+        say(session.flags, f"{role} token {name}; it is not shown again:")
+        emit(f"{secret}\n")
+    else:
+        document = {"version": VERSION, "kind": "token", **builtin(token), "token": secret}
+        show_document(document, session.flags)
+
+
+@app.command(
+    name="ls",
+    epilog="flowctl token ls",
+)
+def ls(ctx: typer.Context) -> None:
+    """List the tokens."""
+    session = session_of(ctx)
+    with session.control() as control:
+        show_table(tokens_view(control.store.tokens.listed(), control.clock.now()), session.flags)
+
+
+@app.command(
+    name="rm",
+    epilog="flowctl token rm webshop",
+)
+def rm(
+    ctx: typer.Context,
+    names: Annotated[list[str], typer.Argument(metavar="NAME...", help="Names of tokens.")],
+    _yes: NoPrompt = False,
+) -> None:
+    """Delete tokens; requests with them are refused at once."""
+    session = session_of(ctx)
+    with session.control() as control:
+
+        def delete(name: str) -> None:
+            tokens.delete(control, name)
+            show_done(session.flags, "token", name, f"token {name} deleted", {"done": "deleted"})
+
+        for_each(names, delete)

@@ -1,0 +1,89 @@
+"""`top`: current resource usage, once or live."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from functools import partial
+from typing import Annotated
+
+import typer
+
+from flowctl.cli.frame.flags import Flags, OutputFormat
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import emit, show_lines, show_object, show_rows, show_table
+from flowctl.cli.frame.output_filters import shaped
+from flowctl.cli.frame.parameters import Watch
+from flowctl.cli.frame.session import session_of
+from flowctl.cli.frame.watch import text, watch_all
+from flowctl.errors import InvalidInput
+from flowctl.model.summaries import QueueRates
+from flowctl.render.basics.columns import ordered
+from flowctl.render.basics.table import Table
+from flowctl.render.cluster.hosts import hosts as hosts_view
+from flowctl.render.cluster.queue_rates import levels
+from flowctl.render.cluster.top import loads
+from flowctl.services.control import Control
+from flowctl.services.monitoring import hosts, queue_rates, resource_usage
+from flowctl.services.object_names import refuse_unknown
+
+app = command_app()
+
+TABLES = ("hosts", "processors", "queues")
+
+
+@app.command(name="top", epilog=("flowctl top\nflowctl top processors --watch"))
+def top(
+    ctx: typer.Context,
+    what: Annotated[
+        str,
+        typer.Argument(metavar="[hosts|processors|queues]", help="Table to show (default: all)."),
+    ] = "",
+    follow: Watch = False,
+) -> None:
+    """Show resource usage of hosts, processors and queues, the busiest first."""
+    if what and what not in TABLES:
+        known = ", ".join(TABLES)
+        raise InvalidInput(f'invalid table "{what}"', remedy=f"use one of {known}")
+    flags = session_of(ctx).flags
+    if not what and (flags.columns or flags.sort):
+        raise InvalidInput(
+            "--columns and --sort need a table", remedy="flowctl top processors --columns ..."
+        )
+    with session_of(ctx).control() as control:
+        refuse_unknown(control)
+        look = partial(_tables, control, [what] if what else TABLES)
+        if follow:
+            watch_all(control, look, flags)
+        elif what:
+            show_table(look()[0], flags)
+        else:
+            _show([shaped(table, flags) for table in look()], flags)
+
+
+def _tables(control: Control, wanted: Iterable[str]) -> list[Table]:
+    """Return the selected tables, the busiest objects first; shared data is read once."""
+    rates = queue_rates.listed(control)
+    return [_table(control, name, rates) for name in wanted]
+
+
+def _table(control: Control, name: str, rates: Sequence[QueueRates]) -> Table:
+    now = control.clock.now()
+    if name == "hosts":
+        return ordered(hosts_view(hosts.listed(control), now), "-cpu_percent")
+    if name == "processors":
+        return loads(resource_usage.loads(control, rates), now)
+    held = [queue for queue in rates if queue.held or queue.in_rate]
+    return ordered(levels(held, now), "-ready")
+
+
+def _show(tables: Sequence[Table], flags: Flags) -> None:
+    if flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
+        emit(text(tables, flags))
+    elif flags.output in (OutputFormat.JSONL, OutputFormat.CSV):
+        show = show_lines if flags.output is OutputFormat.JSONL else show_rows
+        show([{"table": table.kind, **item} for table in tables for item in table.items], flags)
+    elif flags.output is OutputFormat.NAME:
+        emit("".join(f"{name}\n" for table in tables for name in table.names))
+    else:
+        found = {table.kind: list(table.items) for table in tables}
+        show_object("top", found, flags)

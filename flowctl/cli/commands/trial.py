@@ -1,0 +1,88 @@
+"""`try`: run a recipe on this machine, and show what each call did."""
+
+from __future__ import annotations
+
+import signal
+import sys
+from typing import Annotated
+
+import typer
+
+from flowctl.cli.commands.run import Inputs, RecipePlace, Recorded, given_inputs, one_recipe
+from flowctl.cli.frame import exit_codes
+from flowctl.cli.frame.flags import OutputFormat
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import emit, emit_json, json_line, say, show_object, show_rows
+from flowctl.cli.frame.parameters import seconds
+from flowctl.cli.frame.session import Session, session_of
+from flowctl.errors import FlowError, TimedOut
+from flowctl.model.local_run import Trial
+from flowctl.render.calls.call_tables import record_document
+from flowctl.render.calls.trials import call_tree, failures
+from flowctl.services.local import trials
+from flowctl.services.networks import embedded_recipes
+from flowctl.text.formatting import plural
+
+app = command_app()
+
+TimeLimit = Annotated[
+    str,
+    typer.Option(
+        "--timeout", help=f"Maximum duration, such as 5m (default: {trials.TIME_LIMIT:g}s)."
+    ),
+]
+
+
+@app.command(
+    name="try",
+    epilog=(
+        "flowctl try recipe.yaml --input 'price.total={\"id\": 7}'\n"
+        "flowctl try recipe.yaml --from 8765c57f18fd"
+    ),
+)
+def try_recipe(
+    ctx: typer.Context,
+    recipe: RecipePlace,
+    inputs: Inputs = None,
+    recorded: Recorded = None,
+    timeout: TimeLimit = "",
+) -> None:
+    """Run a recipe on this machine, and show the input, output and result of each call.
+
+    Networks, queues and records of the cluster do not change. The functions do run, with effects elsewhere,
+    such as sending an email.
+    """
+    session = session_of(ctx)
+    limit = seconds(timeout) or trials.TIME_LIMIT
+    found, given = embedded_recipes.whole(
+        one_recipe(recipe), given_inputs(session, inputs, recorded), session.control
+    )
+    # SIGTERM must end the functions as Ctrl-C does.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    trial = trials.run(found.spec, given, seconds=limit)
+    _show(session, trial)
+    if trial.ending and trial.ending.stopped:
+        raise (TimedOut if trial.ending.is_late else FlowError)(trial.ending.stopped)
+    if failures(trial.calls):
+        raise typer.Exit(exit_codes.FAILED)
+
+
+def _show(session: Session, trial: Trial) -> None:
+    documents = [record_document(records) for records in trial.calls]
+    if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
+        emit("".join(f"{row.text.rstrip()}\n" for row in call_tree(trial.calls)))
+    elif session.flags.output is OutputFormat.JSONL:
+        emit_json("".join(map(json_line, documents)))
+    elif session.flags.output is OutputFormat.CSV:
+        show_rows(documents, session.flags)
+    elif session.flags.output is OutputFormat.NAME:
+        emit("".join(f"call/{records.call.id}\n" for records in trial.calls))
+    else:
+        show_object("trial", {"calls": documents, "stopped": trial.stopped}, session.flags)
+    failed = len(failures(trial.calls))
+    more = f", {failed} failed" if failed else ""
+    say(
+        session.flags,
+        f"{plural(len(trial.calls), 'call')}{more}; nothing was applied or sent to a cluster",
+    )
+    sys.stderr.flush()

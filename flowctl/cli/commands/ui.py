@@ -1,0 +1,282 @@
+"""`ui`: the cockpit, the only command that requires a terminal and loads Textual."""
+
+from __future__ import annotations
+
+import gc
+import os
+import shlex
+import shutil
+import signal
+import sys
+import termios
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.listening import BehindProxy, Certificate, Key, refuse_unencrypted
+from flowctl.cli.frame.output import emit, say
+from flowctl.cli.frame.session import Session, session_of
+from flowctl.errors import InvalidInput
+from flowctl.model.cluster.access import Token
+from flowctl.services.access.tokens import check
+from flowctl.services.control import Control
+
+app = command_app()
+
+
+Begin = Annotated[
+    str, typer.Option("-c", "--command", help='Command to run first, such as ":queues /orders".')
+]
+Theme = Annotated[
+    str,
+    typer.Option("--theme", help="Color theme: dark, light, contrast, colorblind, ansi or mono."),
+]
+Keys = Annotated[
+    str,
+    typer.Option(
+        "--keymap", help="Key bindings: default, k9s, vim or plain; keymap.toml customizes them."
+    ),
+]
+Ascii = Annotated[
+    bool | None,
+    typer.Option(
+        "--ascii/--no-ascii",
+        envvar="FLOWCTL_ASCII",
+        help="Use only ASCII characters (default: detected from the terminal).",
+    ),
+]
+Bell = Annotated[
+    bool,
+    typer.Option("--bell", envvar="FLOWCTL_BELL", help="Ring the terminal bell on new alerts."),
+]
+Mouse = Annotated[bool, typer.Option("--mouse/--no-mouse", help="Enable the mouse.")]
+Serve = Annotated[
+    bool, typer.Option("--serve", help="Serve the cockpit to a browser on this machine.")
+]
+Report = Annotated[
+    str,
+    typer.Option(
+        "--report", metavar="FILE", help="Show an incident report of `flowctl report`, read-only."
+    ),
+]
+Host = Annotated[
+    str,
+    typer.Option(
+        "--host",
+        help="With --serve: address to listen on; users log in with an API token or an account.",
+    ),
+]
+
+
+@app.command(
+    name="ui",
+    epilog=(
+        "flowctl ui\n"
+        "flowctl ui --serve --host 0.0.0.0 --port 8443 --certificate cert.pem --key key.pem"
+    ),
+)
+def ui(
+    ctx: typer.Context,
+    command: Begin = "",
+    readonly: Annotated[bool, typer.Option("--readonly", help="Disable all changes.")] = False,
+    theme: Theme = "",
+    keymap: Keys = "",
+    ascii_: Ascii = None,
+    bell: Bell = False,
+    mouse: Mouse = True,
+    serve: Serve = False,
+    port: Annotated[int, typer.Option("--port", help="Port for --serve; 0: any free port.")] = 0,
+    host: Host = "",
+    certificate: Certificate = "",
+    key: Key = "",
+    behind_proxy: BehindProxy = False,
+    report: Report = "",
+    reopened: Annotated[
+        bool, typer.Option("--reopened", hidden=True, help="Run no --command a second time.")
+    ] = False,
+    remote: Annotated[
+        bool, typer.Option("--remote", hidden=True, help="Use the rights of a token.")
+    ] = False,
+) -> None:
+    """Open the cockpit, the full-screen interface to networks, hosts, queues and logs."""
+    session = session_of(ctx)
+    if serve:
+        if report:
+            raise InvalidInput("give --serve or --report, not both")
+        flags = [("-c", command), ("--theme", theme), ("--keymap", keymap)]
+        words = [word for flag, value in flags if value for word in (flag, value)]
+        # A browser can show all characters, even if this terminal cannot.
+        words += ["--ascii" if ascii_ else "--no-ascii", *(["--readonly"] if readonly else [])]
+        if host:
+            refuse_unencrypted(host, certificate, key, behind_proxy=behind_proxy)
+            _serve_all(session, words, (host, port, certificate, key, behind_proxy))
+        else:
+            _serve(session, words, port)
+        return
+    if host or certificate or key or behind_proxy:
+        raise InvalidInput("--host and options for TLS need --serve and --host")
+    if "TEXTUAL_DRIVER" not in os.environ:  # set if a browser is used instead of a terminal
+        _refuse_without_terminal()
+    options = {
+        "command": command, "readonly": readonly, "theme": theme, "keymap": keymap, "bell": bell,
+        "ascii": ascii_, "reopened": reopened, "is_remote": remote,
+    }  # fmt: skip
+    if report:
+        _open_report(session, Path(report), options, mouse=mouse)
+        return
+    # Creates or checks the database, so that errors are printed before the screen is switched.
+    with session.control() as control:
+        token = _remote_token(control) if remote else None
+        if token:
+            session.settings = control.limited(token).settings
+    _open(session, options | {"token": token}, mouse=mouse)
+
+
+def _remote_token(control: Control) -> Token | None:
+    """Return the token of a user in a browser; None for an account.
+
+    Raises:
+        Denied: there is neither, so the cockpit would have the rights of the server.
+    """
+    # No program that is started later needs the token.
+    secret = os.environ.pop("FLOWCTL_TOKEN", "")
+    return None if not secret and control.store.accounts.current() else check(control, secret)
+
+
+def _open_report(session: Session, file: Path, options: dict[str, Any], *, mouse: bool) -> None:
+    from flowctl.services.maintenance import opened_reports
+
+    with opened_reports.opened(session.settings, file) as report:
+        for part in report.about.missing:
+            say(session.flags, f"missing in the report: {part}")
+        # A closed terminal would end the program at once and leave the copy of the report.
+        signal.signal(signal.SIGHUP, lambda *_: _discard(report.folder))
+        session.settings = report.settings
+        place = f"report {report.about.host} {report.about.created_at:%Y-%m-%d %H:%M} UTC"
+        _open(
+            session,
+            options | {"report": place},
+            mouse=mouse,
+            clock=report.clock,
+            opener=report.control,
+        )
+
+
+def _discard(folder: Path) -> None:
+    shutil.rmtree(folder, ignore_errors=True)
+    os._exit(128 + signal.SIGHUP)
+
+
+def _open(session: Session, options: dict[str, Any], *, mouse: bool, **replaced: Any) -> None:
+    """Run the cockpit; `replaced` are a clock and an opener in place of those of the cluster."""
+    from flowctl.cli.app import COMMANDS
+
+    shell = {name: place.help for name, place in COMMANDS.items() if name not in ("ui", "run")}
+    with _frame():
+        # What is imported stays to the end: to look for garbage in it costs a tenth of the start.
+        gc.disable()
+        from flowctl.tui.app import Cockpit, CockpitOptions
+
+        gc.freeze()
+        gc.enable()
+        cockpit = Cockpit(session.settings, CockpitOptions(**options, shell=shell), **replaced)
+    # Clerks that lay out thousands of rows hand the interpreter back to the screen this often.
+    sys.setswitchinterval(0.0005)
+    cockpit.run(mouse=mouse)
+
+
+@contextmanager
+def _frame() -> Iterator[None]:
+    """Take the screen before the cockpit is loaded, which is most of the start; give it back at a complaint."""
+    if "TEXTUAL_DRIVER" in os.environ:
+        yield
+        return
+    before = termios.tcgetattr(sys.stdin)
+    quiet = [*before[:3], before[3] & ~termios.ECHO, *before[4:]]
+    ended = signal.signal(signal.SIGTERM, signal.default_int_handler)
+    termios.tcsetattr(sys.stdin, termios.TCSANOW, quiet)
+    emit("\x1b[?1049h\x1b[?25l\x1b[2J\x1b[H flowctl  opening\x1b[999;1H")
+    sys.stdout.flush()
+    try:
+        yield
+    except BaseException:
+        emit("\x1b[?25h\x1b[?1049l")
+        sys.stdout.flush()
+        raise
+    finally:
+        termios.tcsetattr(sys.stdin, termios.TCSANOW, before)
+        signal.signal(signal.SIGTERM, ended)
+
+
+def _refuse_without_terminal() -> None:
+    if not all(stream.isatty() for stream in (sys.stdin, sys.stdout, sys.stderr)):
+        raise InvalidInput("the cockpit needs a terminal", remedy="flowctl status, flowctl ls")
+    if os.environ.get("TERM") == "dumb":
+        raise InvalidInput("this terminal does not support the cockpit", remedy="flowctl status")
+
+
+def _serve(session: Session, words: list[str], port: int) -> None:
+    """Serve one cockpit to one browser of this machine."""
+    with _web_extra():
+        from flowctl.tui.web.web import serve
+
+    def on_ready(link: str) -> None:
+        emit(f"{link}\n")
+        say(session.flags, "The link works for one browser on this machine. Press Ctrl-C to stop.")
+
+    with _port_in_use(port):
+        serve(shlex.join(_command(words)), _environment(session), port, on_ready)
+
+
+def _serve_all(session: Session, words: list[str], place: tuple[str, int, str, str, bool]) -> None:
+    """Serve cockpits to all users with an API token."""
+    from flowctl.services.access import (
+        accounts,  # here, because the cockpit itself does not need it
+    )
+
+    with _web_extra():
+        from flowctl.tui.web.web import Options, serve_all
+
+    def on_ready(address: str) -> None:
+        emit(f"{address}\n")
+        say(session.flags, "Users log in with a token or an account. Press Ctrl-C to stop.")
+
+    with session.control() as control, _port_in_use(place[1]):
+        accounts.check_logins_possible(control)
+        command, environment = _command([*words, "--remote"]), _environment(session)
+        serve_all(command, environment, Options(*place), control, on_ready)
+
+
+def _command(words: list[str]) -> list[str]:
+    return [sys.executable, "-P", "-m", "flowctl", "ui", *words]
+
+
+def _environment(session: Session) -> dict[str, str]:
+    return {
+        **session.settings.same_person(),
+        "PYTHONIOENCODING": "utf-8",
+        "TERM": "xterm-256color",
+    }
+
+
+@contextmanager
+def _web_extra() -> Iterator[None]:
+    try:
+        yield
+    except ModuleNotFoundError as error:
+        raise InvalidInput(
+            f"--serve needs the extra `web` ({error.name} is missing)",
+            remedy="run `pip install textual-serve` in the environment of flowctl",
+        ) from error
+
+
+@contextmanager
+def _port_in_use(port: int) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise InvalidInput(f"port {port}: {error.strerror}", remedy="--port 0") from error

@@ -1,0 +1,211 @@
+"""`update`: change single properties of an object."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Annotated, Any
+
+import typer
+from msgspec.structs import replace
+
+from flowctl.cli.commands.recipe import warn
+from flowctl.cli.frame.completion import complete_processor, complete_socket
+from flowctl.cli.frame.kinds import KindGroup
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.options import (
+    CodeFile,
+    Cron,
+    Interval,
+    Module,
+    Schemas,
+    canvas_of,
+    field_options,
+    schedule_of,
+    schemas_of,
+    with_given,
+)
+from flowctl.cli.frame.output import say, show_done
+from flowctl.cli.frame.parameters import Wait
+from flowctl.cli.frame.session import Session, read_code, session_of
+from flowctl.errors import InvalidInput
+from flowctl.model.calls.canvas import CanvasKeys
+from flowctl.model.networks.flow import PlugSpec, ProcessorSpec, SocketSpec, Source, SourceKind
+from flowctl.recipe.changes.change_text import summary
+from flowctl.recipe.load.build import default_module
+from flowctl.render.networks.changes import plan_document
+from flowctl.services.cluster import health, processors
+from flowctl.services.control import Control
+from flowctl.services.networks import network_edits, plugs, sockets, tasks
+from flowctl.services.networks.recipes import Plan
+
+app = command_app(group=True, cls=KindGroup)
+
+Maybe = str | None
+Processor = Annotated[
+    str,
+    typer.Argument(
+        metavar="NAME", help="Name of the processor.", autocompletion=complete_processor
+    ),
+]
+
+
+@app.command(
+    name="processor",
+    epilog=(
+        "flowctl update processor price --timeout 30s --retries 3\n"
+        "flowctl update processor price --env LEVEL=debug --wait"
+    ),
+)
+@field_options(
+    ProcessorSpec,
+    "requirements cpus retry_max retry_backoff retry_on steps final size errors timeout env host"
+    " description wait",
+    CanvasKeys,
+)
+def processor(
+    ctx: typer.Context,
+    name: Processor,
+    module: Module = None,
+    git: Annotated[Maybe, typer.Option("-g", "--git", help="URL of the git repository.")] = None,
+    ref: Annotated[
+        Maybe, typer.Option("--ref", help="Branch, tag or commit of the repository.")
+    ] = None,
+    code: CodeFile = "",
+    wait: Wait = False,
+    **given: Any,
+) -> None:
+    """Change a processor.
+
+    New code, packages or environment variables restart its executors.
+    """
+    session = session_of(ctx)
+    text = read_code(code) if code else None
+    with session.control() as control:
+        found = processors.find(control, name)
+        spec = _with_source(found.spec, module=module, git=git, ref=ref, code=text)
+        canvas = canvas_of(spec, given)
+        wanted = replace(with_given(spec, given), canvas=canvas)
+        change = network_edits.with_processor_changed(found.spec, wanted)
+        planned = network_edits.edit(control, found.network, change)
+        since = health.before(control, found.network)
+        _carry_out(session, control, planned, "processor", found.name)
+        if wait:
+            said = health.await_processors(
+                control,
+                [(found.network, found.name)],
+                since=since,
+                on_change=lambda sentence: say(session.flags, f"waiting: {sentence}"),
+            )
+            say(session.flags, said)
+
+
+def _with_source(
+    spec: ProcessorSpec, *, module: Maybe, git: Maybe, ref: Maybe, code: Maybe
+) -> ProcessorSpec:
+    if code is not None:
+        own = spec.source.module if spec.source.kind is SourceKind.CODE else ""
+        called = module or own or default_module(spec.name)
+        return replace(spec, source=Source(kind=SourceKind.CODE, code=code, module=called))
+    given = {"module": module, "url": git, "ref": ref}
+    changes = {key: value for key, value in given.items() if value is not None}
+    if (git or ref) and spec.source.kind is not SourceKind.GIT:
+        raise InvalidInput(
+            f"the code of {spec.name} is not in a git repository",
+            remedy="change the recipe and apply it",
+        )
+    return replace(spec, source=replace(spec.source, **changes)) if changes else spec
+
+
+@app.command(
+    name="socket",
+    epilog=(
+        "flowctl update socket price.refresh --interval 10m\n"
+        "flowctl update socket price.refresh --no-schedule"
+    ),
+)
+@field_options(SocketSpec, "cron interval unscheduled routes schema wait_all join_mode join_by_run")
+def socket(
+    ctx: typer.Context,
+    name: Annotated[
+        str,
+        typer.Argument(metavar="NAME", help="Name of the socket.", autocompletion=complete_socket),
+    ],
+    cron: Cron = "",
+    interval: Interval = "",
+    unscheduled: Annotated[
+        bool, typer.Option("--no-schedule", help="Remove the schedule.")
+    ] = False,
+    schema: Schemas = None,
+    **given: Any,
+) -> None:
+    """Change a socket."""
+    session = session_of(ctx)
+    if unscheduled and (cron or interval):
+        raise InvalidInput("give a schedule or --no-schedule, not both")
+    with session.control() as control:
+        found = sockets.find(control, name)
+        schedule = None if unscheduled else found.spec.schedule
+        if times := schedule_of(cron, interval):
+            schedule = replace(schedule or times, cron=times.cron, every=times.every, at="")
+        wanted = replace(
+            with_given(found.spec, given),
+            schedule=schedule,
+            schemas=found.spec.schemas | schemas_of(schema or []),
+        )
+        change = network_edits.with_socket(found.processor, wanted, was=found.spec)
+        planned = network_edits.edit(control, found.network, change)
+        _carry_out(session, control, planned, "socket", found.name)
+
+
+@app.command(
+    name="plug", epilog="flowctl update plug parse.order-price.total --target price.subtotal"
+)
+@field_options(PlugSpec, "argument route gather name force")
+def plug(
+    ctx: typer.Context,
+    plug_name: Annotated[str, typer.Argument(metavar="NAME", help="Name of the plug.")],
+    force: Annotated[
+        bool, typer.Option("--force", help="Continue even if messages remain in the old queue.")
+    ] = False,
+    **given: Any,
+) -> None:
+    """Change the ends of a plug; applies from the next result on."""
+    session = session_of(ctx)
+    with session.control() as control:
+        found = plugs.find(control, plug_name)
+        change = network_edits.with_plug_changed(found.name, partial(with_given, given=given))
+        planned = network_edits.edit(control, found.network, change)
+        _carry_out(session, control, planned, "plug", found.name, force=force)
+
+
+@app.command(
+    name="task",
+    epilog=("flowctl update task price.total < total.py\nflowctl update task price.total --reset"),
+)
+def task(
+    ctx: typer.Context,
+    name: Annotated[
+        str, typer.Argument(metavar="PROCESSOR.FUNCTION", help="Task, the function of a socket.")
+    ],
+    reset: Annotated[bool, typer.Option("--reset", help="Restore the original code.")] = False,
+) -> None:
+    """Override the code of a task with code from stdin; the source file stays unchanged."""
+    session = session_of(ctx)
+    code = "" if reset else read_code("-")
+    with session.control() as control:
+        found = tasks.override(control, name, code)
+    said = "restored to its original code" if reset else "overridden"
+    show_done(session.flags, "task", found.name, f"task {found.name} {said}", {})
+
+
+def _carry_out(
+    session: Session, control: Control, planned: Plan, kind: str, name: str, *, force: bool = False
+) -> None:
+    network_edits.carry_out(control, planned, force=force)
+    warn(session, [planned])
+    document = plan_document(planned.changes, planned.waiting, planned.revision)
+    said = (
+        "nothing to change" if planned.changes.is_empty else summary(planned.changes, applied=True)
+    )
+    sentence = f"{kind} {name}: {said}"
+    show_done(session.flags, kind, name, sentence, document)

@@ -1,0 +1,266 @@
+"""`user` and `whoami`: accounts of people and programs at Postgres and RabbitMQ."""
+
+from __future__ import annotations
+
+import shlex
+from enum import StrEnum
+from pathlib import Path
+from typing import Annotated
+
+import typer
+from msgspec.structs import replace
+
+from flowctl.cli.frame.batch import for_each
+from flowctl.cli.frame.completion import complete_account
+from flowctl.cli.frame.flags import OutputFormat
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.management import Management, management_address
+from flowctl.cli.frame.output import emit, say, show_document, show_done, show_sheet, show_table
+from flowctl.cli.frame.parameters import Yes
+from flowctl.cli.frame.session import Session, session_of
+from flowctl.config.contexts import Context
+from flowctl.config.settings import redact
+from flowctl.errors import InvalidInput, Unavailable
+from flowctl.model.cluster.access import DAEMONS, Account, Right, Role
+from flowctl.render.basics.table import VERSION, builtin
+from flowctl.render.cluster import access as views
+from flowctl.services.access import accounts, contexts, shared_broker
+from flowctl.services.control import Control
+
+app = command_app(group=True)
+whoami_app = command_app()
+
+
+class Payloads(StrEnum):
+    """Whether an account may read the inputs and results of calls."""
+
+    VISIBLE = "visible"
+    HIDDEN = "hidden"
+
+
+Name = Annotated[
+    str,
+    typer.Argument(metavar="NAME", help="Name of the account.", autocompletion=complete_account),
+]
+Grant = Annotated[
+    list[Right] | None, typer.Option("--grant", help="Add a right that the role lacks.")
+]
+Revoke = Annotated[list[Right] | None, typer.Option("--revoke", help="Remove a right of the role.")]
+Out = Annotated[
+    str,
+    typer.Option(
+        "--out", metavar="FILE", help="Write the output to a new file that only you can read."
+    ),
+]
+
+
+@app.command(
+    name="add",
+    epilog=(
+        "flowctl user add ana --role operator --network shop\n"
+        "flowctl user add host7 --role agent --out host7.env"
+    ),
+)
+def add(
+    ctx: typer.Context,
+    name: Annotated[str, typer.Argument(metavar="NAME", help="Name of the person or program.")],
+    role: Annotated[
+        Role,
+        typer.Option(
+            "--role",
+            help="viewer reads; operator also calls sockets, starts, stops and scales; developer also changes recipes; admin may do everything; agent, scheduler and api are for daemons.",
+        ),
+    ] = Role.VIEWER,
+    payloads: Annotated[
+        Payloads, typer.Option("--payloads", help="Hide the inputs and results of calls.")
+    ] = Payloads.VISIBLE,
+    grant: Grant = None,
+    revoke: Revoke = None,
+    out: Out = "",
+    management: Management = "",
+) -> None:
+    """Create an account in Postgres and RabbitMQ, and print its URLs with the password once.
+
+    --network limits the account to one or more networks (--network shop,orders); without it, the account
+    has access to all of them. People pass the output to `flowctl context import`. For the roles agent,
+    scheduler and api, the output contains environment variables.
+    """
+    session = session_of(ctx)
+    check_new(out)
+    with session.control() as control:
+        account = accounts.new(
+            control,
+            name,
+            role,
+            _networks(session),
+            granted=grant or (),
+            revoked=revoke or (),
+            hides_payloads=payloads is Payloads.HIDDEN,
+        )
+        context = accounts.add(control, account, management_address(management))
+        _hand_over(session, account, context, out)
+        _warn_if_shared(session, control, account, management)
+
+
+@app.command(name="ls", epilog="flowctl user ls")
+def ls(ctx: typer.Context) -> None:
+    """List the accounts."""
+    session = session_of(ctx)
+    with session.control() as control:
+        found = control.store.accounts.listed()
+        show_table(views.accounts(found, control.clock.now()), session.flags)
+
+
+@app.command(name="show", epilog="flowctl user show ana")
+def show(ctx: typer.Context, name: Name) -> None:
+    """Show the role, networks and rights of an account."""
+    session = session_of(ctx)
+    with session.control() as control:
+        account = accounts.find(control, name)
+        show_sheet(views.account_sheet(account, control.clock.now()), session.flags)
+
+
+@app.command(
+    name="update",
+    epilog=(
+        "flowctl user update ana --role developer\n"
+        "flowctl user update ana --network shop,orders --payloads hidden"
+    ),
+)
+def update(
+    ctx: typer.Context,
+    name: Name,
+    role: Annotated[
+        Role | None, typer.Option("--role", help="New role; see `flowctl user add --help`.")
+    ] = None,
+    all_networks: Annotated[
+        bool, typer.Option("--all-networks", help="Remove the limit to networks.")
+    ] = False,
+    payloads: Annotated[
+        Payloads | None,
+        typer.Option("--payloads", help="Show or hide the inputs and results of calls."),
+    ] = None,
+    grant: Grant = None,
+    revoke: Revoke = None,
+    management: Management = "",
+) -> None:
+    """Change the role, rights or networks of an account.
+
+    --network replaces the networks that it is limited to. The password remains valid. Open connections of the account are closed.
+    """
+    session = session_of(ctx)
+    with session.control() as control:
+        before = accounts.find(control, name)
+        added, removed = set(grant or ()), set(revoke or ())
+        account = replace(
+            before,
+            role=role or before.role,
+            networks=() if all_networks else _networks(session) or before.networks,
+            granted=tuple(sorted((set(before.granted) | added) - removed)),
+            revoked=tuple(sorted((set(before.revoked) | removed) - added)),
+            hides_payloads=payloads is Payloads.HIDDEN if payloads else before.hides_payloads,
+        )
+        has_valid_context = accounts.update(control, account, management_address(management))
+        _warn_if_shared(session, control, account, management)
+    show_done(session.flags, "account", name, f"account {name} changed", {})
+    if not has_valid_context:
+        say(session.flags, f"it cannot send until it has a new context: flowctl user passwd {name}")
+
+
+@app.command(name="passwd", epilog="flowctl user passwd ana")
+def passwd(ctx: typer.Context, name: Name, out: Out = "", management: Management = "") -> None:
+    """Replace the password of an account, and print its new context once."""
+    session = session_of(ctx)
+    check_new(out)
+    with session.control() as control:
+        context = accounts.renew_password(control, name, management_address(management))
+        account = accounts.find(control, name)
+    _hand_over(session, account, context, out, "import --replace")
+
+
+@app.command(name="rm", epilog="flowctl user rm ana", hidden=True)
+@app.command(name="delete", epilog="flowctl user delete ana")
+def delete(
+    ctx: typer.Context,
+    names: Annotated[
+        list[str],
+        typer.Argument(
+            metavar="NAME...", help="Names of accounts.", autocompletion=complete_account
+        ),
+    ],
+    yes: Yes = False,
+    management: Management = "",
+) -> None:
+    """Delete accounts; their connections are closed at once."""
+    session = session_of(ctx)
+    with session.control() as control:
+
+        def one(name: str) -> None:
+            kept = accounts.delete(control, name, management_address(management))
+            sentence = f"account {name} deleted" + (f"; {kept}" if kept else "")
+            show_done(session.flags, "account", name, sentence, {"done": "deleted"})
+
+        session.confirm(f"Delete {', '.join(names)}?", yes=yes)
+        for_each(names, one)
+
+
+@whoami_app.command(name="whoami", epilog="flowctl whoami")
+def whoami(ctx: typer.Context) -> None:
+    """Show your account with its role, networks and rights, and the context in use."""
+    session = session_of(ctx)
+    with session.control() as control:
+        own = control.store.accounts.current()
+        settings = control.settings
+        show_sheet(views.identity(own, settings.context, redact(settings.state)), session.flags)
+
+
+def _networks(session: Session) -> tuple[str, ...]:
+    return tuple(filter(None, session.flags.network.split(",")))
+
+
+def check_new(out: str) -> None:
+    """Refuse an existing file before the password is created that would be written to it."""
+    if out and Path(out).exists():
+        raise InvalidInput(f"{out} already exists", remedy="choose another file, or delete it")
+
+
+def _warn_if_shared(session: Session, control: Control, account: Account, management: str) -> None:
+    """Name what the account can use of other applications; it exists, even if that is unknown."""
+    try:
+        found = shared_broker.exposure(control, [account], management)
+    except Unavailable as error:
+        say(
+            session.flags, f"warning: cannot look for queues of other applications: {error.message}"
+        )
+        return
+    if found:
+        say(session.flags, f"warning: {found}\n{shared_broker.REMEDY}")
+
+
+def _hand_over(
+    session: Session, account: Account, context: Context, place: str, command: str = "import"
+) -> None:
+    """Print the URLs with the password, or write them to a new file; `command` stores them as a context."""
+    flags, name = session.flags, account.name
+    is_daemon = account.role in DAEMONS
+    if flags.output not in (OutputFormat.TABLE, OutputFormat.WIDE, OutputFormat.NAME) and not place:
+        document = {"version": VERSION, "kind": "account", **builtin(account)}
+        if is_daemon:
+            document["environment"] = contexts.environment(context)
+        else:
+            document["contexts"] = {context.name: contexts.values(context)}
+        show_document(document, flags)
+        return
+    text = contexts.written(context)
+    if is_daemon:
+        variables = contexts.environment(context).items()
+        text = "".join(f"{key}={shlex.quote(value)}\n" for key, value in variables)
+    if place:
+        contexts.write_private(place, text)
+    else:
+        emit(text)
+    say(flags, f"{account.role} account {name}: its password is not shown again")
+    if is_daemon:
+        say(flags, "set both variables for the daemons of the host; see docs/accounts.md")
+    else:
+        say(flags, f"the other person runs: flowctl context {command} {place}".rstrip())

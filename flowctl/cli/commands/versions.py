@@ -1,0 +1,139 @@
+"""`versions` and `restore`: the earlier recipes of networks and processors.
+
+`restore` also restores backups.
+"""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from flowctl.cli.commands.recipe import Comment, carry_out, confirm, show_plans
+from flowctl.cli.frame.completion import complete_network, complete_version
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import is_whole, show_pages, show_table
+from flowctl.cli.frame.parameters import Timeout, Wait, Yes, seconds
+from flowctl.cli.frame.session import Session, session_of
+from flowctl.errors import InvalidInput
+from flowctl.render.basics.table import tables
+from flowctl.render.networks import versions as view
+from flowctl.services.networks import recipes
+from flowctl.services.networks import versions as service
+from flowctl.services.object_names import refuse_unknown
+
+versions_app = command_app()
+restore_app = command_app()
+_VERSION = re.compile(r"[^./@\s]+(/[^./@\s]+)?(@((?P<number>\d+)|\S*))?")
+"""A version of a network or processor, possibly without its number."""
+
+
+@versions_app.command(
+    name="versions", epilog="flowctl versions shop\nflowctl versions shop/price --limit 100"
+)
+def versions(
+    ctx: typer.Context,
+    name: Annotated[
+        str,
+        typer.Argument(
+            metavar="[NETWORK[/PROCESSOR]]",
+            help="Network, or processor such as shop/price (default: the only network).",
+            autocompletion=complete_network,
+        ),
+    ] = "",
+    limit: Annotated[
+        int, typer.Option("--limit", min=1, max=10_000, help="Maximum number of versions.")
+    ] = 20,
+) -> None:
+    """List the versions of a network or processor, newest first.
+
+    Every change of a recipe makes a version, whichever command made it. `flowctl diff shop@12` shows
+    what was changed since version 12, `flowctl export shop@12` prints it, and `flowctl restore shop@12`
+    makes it current again. `flowctl history` also lists other changes, such as pauses and purges.
+    """
+    session = session_of(ctx)
+    with session.control() as control:
+        place, now = service.address(control, name), control.clock.now()
+        found = service.listed(control, place.network, place.processor, limit)
+        if not found:
+            refuse_unknown(control, place.network)
+        if is_whole(ctx, session.flags, "limit"):
+            pages = service.pages(control, place.network, place.processor)
+            show_pages(
+                tables(pages, lambda some: view.versions(some, now, place.processor)), session.flags
+            )
+        else:
+            show_table(view.versions(found, now, place.processor), session.flags)
+
+
+@restore_app.command(
+    name="restore",
+    epilog="flowctl restore shop@12 --wait\nflowctl restore flowctl.backup --dry-run",
+)
+def restore(
+    ctx: typer.Context,
+    version: Annotated[
+        str,
+        typer.Argument(
+            metavar="VERSION|FILE",
+            help="Version, such as shop@12 or shop/price@12, or a backup (- for stdin).",
+            autocompletion=complete_version,
+        ),
+    ],
+    comment: Comment = "",
+    dry_run: Annotated[
+        bool,
+        typer.Option("--dry-run", help="Show what would be changed or restored, without doing it."),
+    ] = False,
+    replace: Annotated[
+        bool,
+        typer.Option("--replace", help="With a backup: first delete everything in the cluster."),
+    ] = False,
+    yes: Yes = False,
+    wait: Wait = False,
+    timeout: Timeout = "",
+) -> None:
+    """Make an earlier version of a network or processor current again, or restore a backup.
+
+    Everything in the recipe returns to that version, as if it was applied again. This also works after
+    the network was deleted. To revert a single change and keep later ones, use `flowctl undo`.
+
+    A backup is restored into an empty cluster whose daemons are stopped, on the same or other kinds of servers.
+    """
+    session = session_of(ctx)
+    limit = seconds(timeout)
+    if _is_backup(version):
+        if comment or wait or timeout:
+            raise InvalidInput("a backup takes only --dry-run, --replace and -y")
+        _restore_backup(session, version, replace=replace, dry_run=dry_run, yes=yes)
+        return
+    if replace:
+        raise InvalidInput(f"--replace is for backups, {version} is a version")
+    with session.control() as control:
+        plans = [service.plan(control, version)]
+        if dry_run:
+            show_plans(session, [recipes.with_affected(control, item) for item in plans])
+            return
+        confirm(session, control, plans, f"Restore {version}?", yes=yes)
+        acting = service.commenting(control, version, comment)
+        carry_out(session, acting, plans, wait=wait, limit=limit, action="restore")
+
+
+def _is_backup(text: str) -> bool:
+    """Return whether this is the name of a backup; a complete version never is.
+
+    >>> _is_backup("shop@12"), _is_backup("shop/price@new"), _is_backup("-"), _is_backup("./shop@12")
+    (False, False, True, True)
+    """
+    found = _VERSION.fullmatch(text)
+    return text == "-" or not found or (not found["number"] and Path(text).is_file())
+
+
+def _restore_backup(
+    session: Session, file: str, *, replace: bool, dry_run: bool, yes: bool
+) -> None:
+    from flowctl.cli.commands import backup  # not needed for versions
+
+    backup.restore(session, file, replace=replace, dry_run=dry_run, yes=yes)

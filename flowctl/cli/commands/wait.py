@@ -1,0 +1,170 @@
+"""`wait`: wait for a condition on an object."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from functools import partial
+from typing import Annotated
+
+import typer
+
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import say, show_done
+from flowctl.cli.frame.parameters import Targets, Timeout, seconds
+from flowctl.cli.frame.session import session_of
+from flowctl.errors import InvalidInput, NotFound
+from flowctl.model.ids import is_id
+from flowctl.model.states import TERMINAL
+from flowctl.presenters import kinds
+from flowctl.render.basics.kinds import address
+from flowctl.services import waiting
+from flowctl.services.calls import calls, queued
+from flowctl.services.calls.run_progress import RunProgress
+from flowctl.services.calls.stalled_calls import StallWatch
+from flowctl.services.cluster import health, processors
+from flowctl.services.control import Control
+from flowctl.services.queues import queue_contents, queues
+from flowctl.text.formatting import plural
+
+app = command_app()
+
+_DEPTH = re.compile(r"depth<(=?)(\d+)")
+CONDITIONS = ("ready", "exists", "deleted", "empty", "depth<N", "done")
+
+
+@app.command(
+    name="wait",
+    epilog=(
+        "flowctl wait processor price --timeout 5m\n"
+        "flowctl wait queue price.total --for 'depth<100'"
+    ),
+)
+def wait(
+    ctx: typer.Context,
+    what: Targets,
+    condition: Annotated[
+        str,
+        typer.Option("--for", help="Condition: ready, exists, deleted, empty, depth<N or done."),
+    ] = "ready",
+    timeout: Timeout = "",
+) -> None:
+    """Wait until objects are ready, or meet the condition given with --for.
+
+    It ends with the reason if the condition cannot be met, as when a processor is in error.
+    """
+    session = session_of(ctx)
+    limit = seconds(timeout)
+    probe = _probe(condition)
+    targets = address(what)
+    with session.control(timeout=limit) as control:
+        for kind, name in targets:
+            if not name:
+                raise InvalidInput(f"which {kind}?", remedy=f"flowctl wait {kind} NAME")
+            look: Callable[[], waiting.ConditionState] = partial(probe, control, kind, name)
+            if kind == "run" and condition in ("ready", "done"):
+                look = partial(_once_recorded, control, RunProgress(control, name).check, name)
+            elif kind == "call" and condition in ("ready", "done"):
+                look = partial(_unless_stalled, StallWatch(control), look, name)
+            said = waiting.until(
+                look,
+                control.clock,
+                timeout=limit,
+                on_change=lambda sentence: say(session.flags, f"waiting: {sentence}"),
+            )
+            show_done(session.flags, kind, name, said, {})
+
+
+Probe = Callable[[Control, str, str], waiting.ConditionState]
+
+
+def _probe(condition: str) -> Probe:
+    if found := _DEPTH.fullmatch(condition):
+        most = int(found[2]) - (0 if found[1] else 1)
+        return lambda control, _kind, name: _depth(control, name, most)
+    known: dict[str, Probe] = {
+        "ready": _ready,
+        "exists": lambda control, kind, name: _exists(control, kind, name, wanted=True),
+        "deleted": lambda control, kind, name: _exists(control, kind, name, wanted=False),
+        "empty": lambda control, _kind, name: _depth(control, name, 0),
+        "done": _done,
+    }
+    if condition not in known:
+        raise InvalidInput(
+            f'invalid condition "{condition}"', remedy="use one of " + ", ".join(CONDITIONS)
+        )
+    return known[condition]
+
+
+def _ready(control: Control, kind: str, name: str) -> waiting.ConditionState:
+    if kind == "processor":
+        found = processors.find(control, name)
+        state = health.check_processors(control, [(found.network, found.name)])
+        return health.reached(control, found.network, found.name) if state.done else state
+    if kind == "network":
+        control.store.flows.network(name)
+        state = health.check_network(control, name)
+        return waiting.ConditionState(True, f"network {name} is ready") if state.done else state
+    if kind == "call":
+        return _done(control, kind, name)
+    document = kinds.sheet(control, kind, name).document
+    status = str(document.get("status", "running"))
+    state = waiting.ConditionState(status == "running", f"{kind} {name} is {status}")
+    # An agent that is lost or stopped may be about to start, which is what one waits for.
+    is_failed = status in ("error", "failed", "lost") and kind != "agent"
+    if is_failed or status == "paused" or document.get("requested_status", "running") != "running":
+        reason = f": {health.gist(why)}" if (why := str(document.get("reason", ""))) else ""
+        remedy = f"flowctl show {kind} {name}"
+        return waiting.ConditionState(state.done, state.sentence + reason, remedy, waiting.GRACE)
+    return state
+
+
+def _exists(control: Control, kind: str, name: str, *, wanted: bool) -> waiting.ConditionState:
+    try:
+        kinds.sheet(control, kind, name)
+    except NotFound as error:
+        return waiting.ConditionState(
+            not wanted, error.message if wanted else f"{kind} {name} does not exist"
+        )
+    return waiting.ConditionState(wanted, f"{kind} {name} exists")
+
+
+def _depth(control: Control, name: str, most: int) -> waiting.ConditionState:
+    full = queues.find(control, name)
+    depth = queue_contents.depths(control, [full]).get(full)
+    held, running = (depth.total, depth.unacked) if depth else (0, 0)
+    state = waiting.ConditionState(held <= most, f"{full} contains {plural(held, 'message')}")
+    needs_consumer = held - running > most  # running calls end in any case
+    return health.with_consumer(control, full, state) if needs_consumer else state
+
+
+def _done(control: Control, kind: str, name: str) -> waiting.ConditionState:
+    if kind != "call":
+        raise InvalidInput(
+            f"condition done does not apply to a {kind}", remedy="give a call or a run"
+        )
+
+    def look() -> waiting.ConditionState:
+        status = calls.find(control, name).status
+        is_done = status in TERMINAL
+        return waiting.ConditionState(is_done, f"call {name} is {'done' if is_done else status}")
+
+    return _once_recorded(control, look, name)
+
+
+def _unless_stalled(
+    stall: StallWatch, look: Callable[[], waiting.ConditionState], name: str
+) -> waiting.ConditionState:
+    if not (state := look()).done:
+        stall.check_call(name)
+    return state
+
+
+def _once_recorded(
+    control: Control, look: Callable[[], waiting.ConditionState], name: str
+) -> waiting.ConditionState:
+    try:
+        return look()
+    except NotFound as error:
+        unrecorded = calls.UNHEARD if is_id(name) else error.message
+        return waiting.ConditionState(False, queued.delay_of(control, name) or unrecorded)

@@ -1,0 +1,1 @@
+"""What commands share: options, session, input, output and exit codes."""

@@ -1,0 +1,45 @@
+"""Apply an operation to several objects, and report each failure in the exit code."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+
+import typer
+
+from flowctl.cli.frame import exit_codes
+from flowctl.cli.frame.streams import tell
+from flowctl.errors import FlowError, NotFound, Unavailable
+
+
+def existing(names: Sequence[str], find: Callable[[str], object]) -> list[str]:
+    """Return the names that exist, so that prompts mention only those."""
+    found = []
+    for name in names:
+        with suppress(NotFound):
+            find(name)
+            found.append(name)
+    return found
+
+
+def for_each(names: Sequence[str], act: Callable[[str], None]) -> None:
+    """Call `act` with every name; with several names, continue after a failure.
+
+    Raises:
+        FlowError: the only name failed.
+        Unavailable: a server is unreachable; the remaining names were not tried.
+    """
+    failures: list[FlowError] = []
+    for name in names:
+        try:
+            act(name)
+        except Unavailable:
+            raise
+        except FlowError as error:
+            failures.append(error)
+            if len(names) > 1:
+                tell(f"error: {error.message}\n")
+    if failures and len(failures) == len(names):
+        raise failures[0] if len(names) == 1 else typer.Exit(exit_codes.code_of(failures[0]))
+    if failures:
+        raise typer.Exit(exit_codes.PARTIAL)

@@ -1,0 +1,201 @@
+"""Options of processors, sockets and plugs that `add` and `update` share."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable, Iterator, Mapping
+from typing import Annotated, Any, TypeVar, get_origin
+
+import typer
+from msgspec import Struct
+from msgspec.structs import replace
+
+from flowctl.cli.frame.completion import complete_socket
+from flowctl.cli.frame.parameters import seconds
+from flowctl.cli.frame.session import read_text
+from flowctl.errors import InvalidInput
+from flowctl.model.declarations import DeclaredField, declared_fields
+from flowctl.model.networks.flow import ProcessorSpec
+from flowctl.model.networks.schedule import Schedule
+from flowctl.model.synonyms import option
+from flowctl.recipe.load.canvases import changed
+from flowctl.recipe.syntax.units import parse_size
+from flowctl.services.calls import calls
+
+S = TypeVar("S", bound=Struct)
+Command = TypeVar("Command", bound=Callable[..., None])
+
+_OPTION_TYPES: dict[Any, Any] = {float: str, tuple: list[str], dict: list[str]}
+"""The types of options whose fields have another type; a float is a duration."""
+
+Cron = Annotated[str, typer.Option("--cron", help="Call the socket on this cron schedule.")]
+Interval = Annotated[
+    str, typer.Option("-i", "--interval", help="Call the socket at this interval, such as 5m.")
+]
+CodeFile = Annotated[
+    str, typer.Option("-c", "--code", help="Read the code from this file; - reads stdin.")
+]
+Module = Annotated[
+    str | None, typer.Option("-m", "--module", help="Module that contains the functions.")
+]
+Schemas = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--schema",
+        metavar="[ARGUMENT=]FILE",
+        help="File with the JSON Schema of the input, or of one argument.",
+    ),
+]
+
+
+def field_options(
+    struct: type[Struct], order: str, *others: type[Struct], is_new: bool = False
+) -> Callable[[Command], Command]:
+    """Add the options that the fields of structs declare to a command, which gets them as `**given`.
+
+    The parameters of the command replace options of the same name. `order` lists the parameters that come last in its help. With `is_new` numbers show their default.
+    """
+
+    def decorate(command: Command) -> Command:
+        signature = inspect.signature(command, eval_str=True)
+        *own, _given = signature.parameters.values()
+        last = order.split()
+        names = [parameter.name for parameter in own]
+        declared = (
+            parameter
+            for source in (struct, *others)
+            for parameter in _parameters(source, is_new=is_new)
+            if parameter.name not in names
+        )
+        parameters = sorted(
+            [*own, *declared],
+            key=lambda parameter: last.index(parameter.name) if parameter.name in last else -1,
+        )
+        command.__signature__ = signature.replace(parameters=parameters)  # type: ignore[attr-defined]
+        return command
+
+    return decorate
+
+
+def _parameters(
+    struct: type[Struct], prefix: str = "", *, is_new: bool
+) -> Iterator[inspect.Parameter]:
+    for field in declared_fields(struct):
+        if isinstance(field.default, Struct):
+            yield from _parameters(field.type, f"{field.name}_", is_new=False)
+        elif declared := field.option:
+            is_number = field.type is int and not _is_size(field)
+            info = typer.Option(
+                *_names(field),
+                help=declared.help or field.key.help,
+                metavar=declared.metavar,
+                min=field.key.least if is_number else None,
+                autocompletion=complete_socket if field.key.format == "address" else None,
+            )
+            kind = _OPTION_TYPES.get(get_origin(field.type) or field.type, field.type)
+            kind = str if _is_size(field) else kind
+            yield inspect.Parameter(
+                prefix + field.name,
+                inspect.Parameter.POSITIONAL_OR_KEYWORD,
+                default=field.default if is_new and is_number else None,
+                annotation=Annotated[kind | None, info],
+            )
+
+
+def _is_size(field: DeclaredField) -> bool:
+    return field.key.format == "size"
+
+
+def _names(field: DeclaredField) -> tuple[str, ...]:
+    names = field.option.names if field.option else ""
+    return tuple(names.split()) or option(field.key.name)
+
+
+def with_given(spec: S, given: Mapping[str, Any], prefix: str = "", *, is_new: bool = False) -> S:
+    """Return a struct with the options of `field_options` applied.
+
+    Raises:
+        InvalidInput: a value is malformed.
+    """
+    changes: dict[str, Any] = {}
+    for field in declared_fields(type(spec)):
+        present, value = getattr(spec, field.name), given.get(prefix + field.name)
+        if isinstance(present, Struct):
+            changes[field.name] = with_given(present, given, f"{field.name}_")
+        elif value is None:
+            continue
+        elif isinstance(present, dict):
+            merged = present | pairs(value, _names(field)[0])
+            changes[field.name] = {key: text for key, text in merged.items() if text or is_new}
+        elif isinstance(present, tuple):
+            changes[field.name] = tuple(filter(None, value))
+        elif isinstance(present, float):
+            changes[field.name] = seconds(value) if value else field.default
+        elif _is_size(field):
+            changes[field.name] = _size(value, _names(field)[0])
+        else:
+            changes[field.name] = value
+    return replace(spec, **changes)
+
+
+def _size(text: str, option: str) -> int:
+    try:
+        return parse_size(text)
+    except ValueError as error:
+        raise InvalidInput(
+            f'{option}: invalid size "{text}"', remedy="write 512M or 2GB"
+        ) from error
+
+
+def canvas_of(spec: ProcessorSpec, given: Mapping[str, Any]) -> str:
+    """Return the canvas of a processor with the options of `CanvasKeys` applied.
+
+    Raises:
+        RecipeError: the processor type does not accept an option, or a required one is missing.
+    """
+    changes = {key: given[key] for key in ("steps", "final", "size") if given.get(key)}
+    if (keep := given.get("errors")) is not None:
+        changes["errors"] = "keep" if keep else "stop"
+    return changed(spec, changes)
+
+
+def pairs(texts: list[str], option: str) -> dict[str, str]:
+    """Return the `KEY=VALUE` values of an option as a dictionary.
+
+    Raises:
+        InvalidInput: a value contains no `=`.
+    """
+    for text in texts:
+        if "=" not in text:
+            raise InvalidInput(f'{option}: expected KEY=VALUE, got "{text}"')
+    return {key: value for key, _, value in (text.partition("=") for text in texts)}
+
+
+def schemas_of(texts: list[str]) -> dict[str, str]:
+    """Read the files given with `--schema`; return their schemas by argument.
+
+    Raises:
+        InvalidInput: a file cannot be read or is not valid JSON.
+    """
+    found = {}
+    for text in texts:
+        argument, _, place = text.rpartition("=")
+        content = read_text(place)
+        found[argument] = calls.json_payload(content).body.decode()
+    return found
+
+
+def schedule_of(cron: str, interval: str, payload: str = "") -> Schedule | None:
+    """Return the schedule given by the options, or None without one.
+
+    Raises:
+        InvalidInput: both are given, or a payload without a schedule.
+    """
+    if payload and not (cron or interval):
+        raise InvalidInput("--payload needs a schedule", remedy="add --cron or --interval")
+    payload = calls.json_payload(payload or "null").body.decode()
+    if cron and interval:
+        raise InvalidInput("give --cron or --interval, not both")
+    if cron:
+        return Schedule(cron=cron, payload=payload)
+    return Schedule(every=seconds(interval), payload=payload) if interval else None

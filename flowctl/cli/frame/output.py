@@ -1,0 +1,419 @@
+"""Output of commands: data in the requested format to stdout, messages to stderr."""
+
+from __future__ import annotations
+
+import io
+import json
+import sys
+import threading
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from importlib import import_module
+from itertools import chain
+from pathlib import Path
+from types import ModuleType
+from typing import TYPE_CHECKING, Any
+
+from msgspec.structs import replace
+
+from flowctl.cli.frame.flags import Flags, OutputFormat, colorful
+from flowctl.cli.frame.output_filters import queried, shaped
+from flowctl.cli.frame.streams import is_utf8, tell
+from flowctl.errors import InvalidInput
+from flowctl.regex import lazy_compile
+from flowctl.render.basics.columns import known
+from flowctl.render.basics.escapes import escaped
+from flowctl.render.basics.table import VERSION, Document, Sheet, Table, builtin, listing, single
+from flowctl.render.basics.tones import STATUS_TONES, Tone
+from flowctl.text.formatting import harmless, plural, printable
+
+if TYPE_CHECKING:
+    from typer import Context
+
+_COLORS = {Tone.GOOD: "32", Tone.WARN: "33", Tone.BAD: "31", Tone.DIM: "90"}
+_OTHER = lazy_compile(r"[^\x00-\x7f]")
+"""Non-ASCII characters; in JSON and YAML output they occur only in quoted text."""
+
+
+def emit(text: str) -> None:
+    """Write data to stdout."""
+    sys.stdout.write(text)
+
+
+def emit_text(text: str) -> None:
+    """Write text of users to stdout; on a terminal, remove control sequences."""
+    emit(harmless(text) if sys.stdout.isatty() else text)
+
+
+def emit_json(text: str) -> None:
+    """Write JSON to stdout; escape control characters and, if stdout is not UTF-8, all non-ASCII ones."""
+    other = (
+        _OTHER.sub(lambda one: json.dumps(one[0])[1:-1], text) if not is_utf8(sys.stdout) else text
+    )
+    emit(escaped(other))
+
+
+def emit_yaml(text: str) -> None:
+    """Write YAML to stdout; if it is not UTF-8, escape non-ASCII characters."""
+    emit(text if is_utf8(sys.stdout) else _OTHER.sub(lambda one: f"\\U{ord(one[0]):08x}", text))
+
+
+def emit_csv(text: str) -> None:
+    """Write CSV to stdout, always in UTF-8: it has no escapes for characters."""
+    if isinstance(sys.stdout, io.TextIOWrapper) and not is_utf8(sys.stdout):
+        sys.stdout.reconfigure(encoding="utf-8", errors="backslashreplace")
+    emit(harmless(text.replace("\r\n", "\n")) if sys.stdout.isatty() else text)
+
+
+def say(flags: Flags, text: str) -> None:
+    """Write a message to stderr, unless `--quiet` is given."""
+    if not flags.quiet:
+        sys.stdout.flush()
+        tell(text + "\n")
+
+
+def save(place: str, data: bytes) -> None:
+    """Write data to a file.
+
+    Raises:
+        InvalidInput: it cannot be written.
+    """
+    try:
+        Path(place).write_bytes(data)
+    except OSError as error:
+        raise InvalidInput(f"cannot write {place}: {error.strerror}") from error
+
+
+def show_table(table: Table, flags: Flags) -> None:
+    """Write a listing in the requested format."""
+    if is_for_programs(flags):
+        show_pages([table], flags)
+        return
+    table = shaped(table, flags)
+    emit(grid(table, flags))
+    if table.footer:
+        say(flags, table.footer)
+    elif not table.rows:
+        say(flags, f"no {table.kind}")
+
+
+def is_for_programs(flags: Flags) -> bool:
+    """Return whether the requested format is for programs."""
+    return flags.output not in (OutputFormat.TABLE, OutputFormat.WIDE)
+
+
+def is_whole(ctx: Context, flags: Flags, *limits: str) -> bool:
+    """Return whether to write all pages: in formats for programs, unless one of these options is given."""
+    return is_for_programs(flags) and not any(is_given(ctx, name) for name in limits)
+
+
+def is_given(ctx: Context, name: str) -> bool:
+    """Return whether an option is on the command line."""
+    source = ctx.get_parameter_source(name)
+    return source is not None and source.name == "COMMANDLINE"
+
+
+def show_whole(tables: Iterator[Table], flags: Flags, check: Callable[[], object]) -> None:
+    """Write all pages of a listing; if it is empty, `check` may raise the reason first."""
+    first = next(tables)
+    if not first.rows:
+        check()
+    show_pages(chain([first], tables), flags)
+
+
+def show_pages(tables: Iterable[Table], flags: Flags) -> None:
+    """Write the pages of a listing in a format for programs, each as soon as it is read.
+
+    Only `--sort`, and `--jq` on a whole document, keep the complete listing in memory.
+    """
+    is_queried_whole = bool(flags.jq) and flags.output is not OutputFormat.JSONL
+    if flags.sort or is_queried_whole:
+        tables = [_joined(tables)]
+    pages = (shaped(table, flags) for table in tables)
+    if is_queried_whole:
+        show_document(listing(next(pages)), flags)
+        return
+    write = _WRITERS[flags.output]
+    for _ in write(pages, flags):
+        sys.stdout.flush()
+
+
+def _joined(tables: Iterable[Table]) -> Table:
+    """Return the pages of a listing as one table."""
+    first, *rest = tables
+    return replace(
+        first,
+        rows=(*first.rows, *(row for page in rest for row in page.rows)),
+        items=(*first.items, *(item for page in rest for item in page.items)),
+        names=(*first.names, *(name for page in rest for name in page.names)),
+    )
+
+
+def _write_names(pages: Iterable[Table], _flags: Flags) -> Iterator[None]:
+    for page in pages:
+        show_names(page.names)
+        yield
+
+
+def _write_lines(pages: Iterable[Table], flags: Flags) -> Iterator[None]:
+    for page in pages:
+        show_lines(page.items, flags)
+        yield
+
+
+def _write_json(pages: Iterable[Table], _flags: Flags) -> Iterator[None]:
+    """Write the same text as `json_text` of the whole document."""
+    before = ""
+    for page in pages:
+        if not before:
+            emit(f'{{\n  "version": {VERSION},\n  "kind": {json.dumps(page.kind)},\n  "items": [')
+            before = "\n    "
+        for item in page.items:
+            emit_json(before + json_text(item).rstrip("\n").replace("\n", "\n    "))
+            before = ",\n    "
+        yield
+    emit("\n  ]\n}\n" if before.startswith(",") else "]\n}\n")
+
+
+def _write_yaml(pages: Iterable[Table], _flags: Flags) -> Iterator[None]:
+    """Write the same text as `to_yaml` of the whole document."""
+    from textwrap import indent
+
+    from flowctl.render.basics.yaml import to_yaml
+
+    head, is_empty = "", True
+    for page in pages:
+        if not head:
+            head = to_yaml({"version": VERSION, "kind": page.kind}) + "items:"
+            emit(head)
+        if page.items:
+            emit_yaml("\n" * is_empty + indent(to_yaml(page.items), "  "))
+            is_empty = False
+        yield
+    emit(" []\n" * is_empty)
+
+
+def _write_csv(pages: Iterable[Table], flags: Flags) -> Iterator[None]:
+    from flowctl.portable import tables
+
+    keys: list[str] = []
+    for page in pages:
+        if not keys:
+            keys = tables.keys_of(page.items) or known(page)
+            emit_csv(tables.header(keys) * flags.headers)
+        emit_csv(tables.rows(builtin(page.items), keys))
+        yield
+
+
+_WRITERS = {
+    OutputFormat.NAME: _write_names,
+    OutputFormat.JSONL: _write_lines,
+    OutputFormat.JSON: _write_json,
+    OutputFormat.YAML: _write_yaml,
+    OutputFormat.CSV: _write_csv,
+}
+"""The writer of each format for programs; it yields after every page."""
+
+
+def show_sheet(sheet: Sheet, flags: Flags) -> None:
+    """Write everything about one object in the requested format."""
+    if flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
+        emit(sheet_text(sheet, flags))
+    elif flags.output is OutputFormat.NAME:
+        emit(f"{sheet.name}\n")
+    else:
+        show_document(single(sheet), flags)
+
+
+def show_document(document: Any, flags: Flags) -> None:
+    """Write a document as JSON (one line for jsonl), YAML, or CSV (a row for each item)."""
+    if flags.output is OutputFormat.YAML and not flags.jq:
+        from flowctl.render.basics.yaml import to_yaml
+
+        emit_yaml(to_yaml(document))
+    elif flags.output is OutputFormat.JSONL or flags.jq:
+        show_lines([document], flags)
+    elif flags.output is OutputFormat.CSV:
+        show_rows(document.get("items", [document]), flags)
+    else:
+        emit_json(json_text(document))
+
+
+def show_object(kind: str, values: Document, flags: Flags, names: Iterable[str] = ()) -> None:
+    """Write the values of an object as a document, with its kind and the version of the format.
+
+    `names` are what `-o name` prints instead.
+    """
+    if flags.output is OutputFormat.NAME:
+        show_names(names)
+    else:
+        show_document({"version": VERSION, "kind": kind, **values}, flags)
+
+
+def show_names(names: Iterable[object]) -> None:
+    """Write names, one per line."""
+    emit("".join(f"{name}\n" for name in names))
+
+
+def show_rows(values: Iterable[Any], flags: Flags) -> None:
+    """Write values as CSV: the keys of objects are columns, other values are in the column `value`."""
+    from flowctl.portable import tables
+
+    rows = [
+        value if isinstance(value, dict) else {"value": value} for value in map(builtin, values)
+    ]
+    if keys := tables.keys_of(rows):
+        emit_csv(tables.header(keys) * flags.headers + tables.rows(rows, keys))
+
+
+def show_items(kind: str, items: Sequence[Document], flags: Flags) -> None:
+    """Write what a command created: the IDs, one per line, or a document or row for each."""
+    with item_writer(kind, flags) as write:
+        write(items)
+
+
+@contextmanager
+def item_writer(kind: str, flags: Flags) -> Iterator[Callable[[Sequence[Document]], None]]:
+    """Yield a function that writes further items as `show_items` does; a document is completed also after an error."""
+    is_whole_query = bool(flags.jq) and flags.output is not OutputFormat.JSONL
+    pages: list[Table] = []
+    next_pages = iter(lambda: pages.pop() if pages else None, None)
+    writer = _WRITERS.get(flags.output, _write_names)(next_pages, flags)
+    kept: list[Document] = []
+    has_begun = False
+
+    def write(items: Sequence[Document]) -> None:
+        nonlocal has_begun
+        has_begun = True
+        if is_whole_query:
+            kept.extend(items)
+        elif items or flags.output is not OutputFormat.CSV:
+            pages.append(Table(kind, (), (), tuple(items), tuple(item["id"] for item in items)))
+            next(writer)
+            sys.stdout.flush()
+
+    try:
+        yield write
+    finally:
+        if has_begun and is_whole_query:
+            show_object(kind, {"items": kept}, flags)
+        elif has_begun:
+            next(writer, None)  # the end of the document
+
+
+def show_lines(values: Iterable[Any], flags: Flags) -> None:
+    """Write values, or the results of `--jq` for them, as JSON Lines; strings of `--jq` have no quotes.
+
+    Raises:
+        InvalidInput: the format is CSV, whose columns must be known in advance.
+    """
+    if flags.output is OutputFormat.CSV:
+        raise InvalidInput("-o csv cannot follow changes", remedy="use -o jsonl")
+    if not flags.jq:
+        emit_json("".join(json_line(value) for value in values))
+        return
+    found = [result for value in values for result in queried(builtin(value), flags.jq)]
+    for result in found:
+        emit_text(f"{result}\n") if isinstance(result, str) else emit_json(json_line(result))
+
+
+def show_done(flags: Flags, kind: str, name: str, sentence: str, document: Document) -> None:
+    """Write the result of a change: a sentence, or a document."""
+    if flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
+        say(flags, sentence)
+    elif flags.output is OutputFormat.NAME:
+        emit(f"{kind}/{name}\n")
+    else:
+        show_object(kind, {"name": name, **document}, flags)
+
+
+def show_deleted(flags: Flags, noun: str, count: int) -> None:
+    """Write the number of deleted calls: a sentence, or a document."""
+    say(flags, f"{plural(count, noun)} deleted")
+    if is_for_programs(flags):
+        show_object("deleted", {"count": count}, flags)
+
+
+def json_text(value: Any) -> str:
+    """Return a value as indented JSON."""
+    import msgspec
+
+    return msgspec.json.format(msgspec.json.encode(value), indent=2).decode() + "\n"
+
+
+def json_line(value: Any) -> str:
+    """Return a value as JSON on one line."""
+    import msgspec
+
+    return msgspec.json.encode(value).decode() + "\n"
+
+
+def grid(table: Table, flags: Flags) -> str:
+    """Return a table as text; without rows, the text is empty, so that pipes get no header."""
+    if not table.rows:
+        return ""
+    wide = flags.output is OutputFormat.WIDE
+    keep = [index for index, column in enumerate(table.columns) if wide or not column.wide]
+    rows = [[_cell(row[index], table.columns[index].width) for index in keep] for row in table.rows]
+    titles = [table.columns[index].title for index in keep]
+    text: str = _import_tabulate().tabulate(
+        [titles, *rows] if flags.headers else rows,  # as headers they would widen their columns
+        tablefmt="plain",
+        disable_numparse=True,
+        preserve_whitespace=True,  # the rails of a tree begin with spaces
+        colalign=["right" if table.columns[index].right else "left" for index in keep],
+    )
+    lines = [line.rstrip() for line in text.splitlines()]
+    return (
+        "\n".join(tinted(line) for line in lines) + "\n"
+        if colorful(flags.color)
+        else "\n".join(lines) + "\n"
+    )
+
+
+def _import_tabulate() -> ModuleType:
+    """Import tabulate without importlib.metadata, which would take a seventh of the time of a listing.
+
+    tabulate uses it only to look up its own version.
+    """
+    name = "importlib.metadata"
+    if name in sys.modules or threading.active_count() > 1:
+        return import_module("tabulate")
+    substitute = ModuleType(name)
+    vars(substitute).update(version=lambda _name: "unknown", PackageNotFoundError=LookupError)
+    sys.modules[name] = substitute
+    try:
+        return import_module("tabulate")
+    finally:
+        del sys.modules[name]
+
+
+def _cell(text: str, width: int) -> str:
+    text = printable(text)
+    return f"{text[: width - 1]}…" if 0 < width < len(text) else text
+
+
+_STATUS = lazy_compile(rf"(?<![\w./-])({'|'.join(STATUS_TONES)})(?![\w./-])")
+
+
+def tinted(line: str) -> str:
+    """Return a line with the first status word in it coloured."""
+    return _STATUS.sub(
+        lambda found: f"\x1b[{_COLORS[STATUS_TONES[found[1]]]}m{found[1]}\x1b[0m", line, count=1
+    )
+
+
+def sheet_text(sheet: Sheet, flags: Flags) -> str:
+    """Return everything about one object as text."""
+    width = max((len(key) for key, _ in sheet.properties), default=0) + 1
+    properties = ((key, harmless(value)) for key, value in sheet.properties)
+    parts = ["".join(f"{key + ':':<{width}}  {value}\n" for key, value in properties)]
+    for title, table in sheet.tables:
+        if table.rows:
+            parts.append(f"{title}\n{_indented(grid(table, flags))}")
+    parts += [f"{title}\n{_indented(harmless(text))}" for title, text in sheet.texts]
+    return "\n".join(parts)
+
+
+def _indented(text: str) -> str:
+    return "".join(f"  {line}\n" for line in text.splitlines())

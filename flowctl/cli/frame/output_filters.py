@@ -1,0 +1,64 @@
+"""Apply `--filter`, `--sort`, `--columns` and `--jq` to the output of any command."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+from msgspec.structs import replace
+
+from flowctl.cli.frame.flags import Flags
+from flowctl.errors import InvalidInput
+from flowctl.render.basics.columns import Pick, known, only, ordered, picked
+from flowctl.render.basics.filters import parse
+from flowctl.render.basics.table import Table
+
+
+def shaped(table: Table, flags: Flags) -> Table:
+    """Filter and sort a listing and select its columns.
+
+    Raises:
+        InvalidInput: it has no such column.
+    """
+    if flags.filter:
+        table = _filtered(table, flags.filter)
+    if flags.sort:
+        table = ordered(table, flags.sort)
+    if flags.columns:
+        picks = [Pick(key.strip()) for key in flags.columns.split(",") if key.strip()]
+        table = only(picked(table, picks), picks)
+    return table
+
+
+def _filtered(table: Table, text: str) -> Table:
+    wanted = parse(text, known(table))
+    if wanted.note:
+        raise InvalidInput(f"--filter: {wanted.note}", remedy="text !not ~fuzzy key=value ready>10")
+    kept = [
+        place
+        for place, (row, item) in enumerate(zip(table.rows, table.items, strict=True))
+        if wanted.matches("\n".join(row), item)
+    ]
+    return replace(
+        table,
+        rows=tuple(table.rows[place] for place in kept),
+        items=tuple(table.items[place] for place in kept),
+        names=tuple(table.names[place] for place in kept),
+    )
+
+
+def queried(value: Any, program: str) -> Iterable[Any]:
+    """Return the results of a jq program for a value.
+
+    Raises:
+        InvalidInput: the program is invalid or fails, or the library is missing.
+    """
+    try:
+        import jq
+    except ModuleNotFoundError as error:
+        remedy = "run `pip install jq` in the environment of flowctl, or use a pipe: flowctl ... -o json | jq"
+        raise InvalidInput("--jq needs the extra `jq`", remedy=remedy) from error
+    try:
+        return list(jq.compile(program).input_value(value).all())
+    except ValueError as error:
+        raise InvalidInput(f"--jq: {str(error).strip()}", remedy="man jq") from error

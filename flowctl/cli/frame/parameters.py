@@ -1,0 +1,55 @@
+"""Arguments and options that several commands share."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from flowctl.cli.frame.completion import complete_address, complete_processor, complete_socket
+from flowctl.recipe.syntax.times import moment as moment
+from flowctl.recipe.syntax.times import seconds as seconds
+
+Targets = Annotated[
+    list[str],
+    typer.Argument(
+        metavar="KIND [NAME]...",
+        help="Kind, such as processor, call or agent (all: `flowctl explain kinds`), and names.",
+        autocompletion=complete_address,
+    ),
+]
+Processors = Annotated[
+    list[str],
+    typer.Argument(
+        metavar="PROCESSOR...",
+        help="Names of processors, or `network` and names: all processors of these networks.",
+        autocompletion=complete_processor,
+    ),
+]
+SocketName = Annotated[
+    str,
+    typer.Argument(
+        metavar="SOCKET", help="Socket, such as price.total.", autocompletion=complete_socket
+    ),
+]
+Yes = Annotated[bool, typer.Option("-y", "--yes", help="Skip the confirmation prompt.")]
+NoPrompt = Annotated[
+    bool, typer.Option("-y", "--yes", help="Accepted as by other deletions; there is no prompt.")
+]
+Interrupt = Annotated[
+    bool,
+    typer.Option("--force", help="Interrupt running calls; they run again from the beginning."),
+]
+Wait = Annotated[bool, typer.Option("--wait", help="Wait until the change is complete.")]
+Timeout = Annotated[
+    str,
+    typer.Option("--timeout", help="Maximum time to wait, such as 30s or 5m (default: no limit)."),
+]
+Watch = Annotated[
+    bool, typer.Option("-w", "--watch", help="Keep the output up to date until Ctrl-C.")
+]
+Since = Annotated[
+    str,
+    typer.Option("--since", help="Start time, such as 10m (ago), 14:00 or 2026-11-05T14:00."),
+]
+Until = Annotated[str, typer.Option("--until", help="End time, in the same formats as --since.")]

@@ -1,0 +1,193 @@
+"""Concurrent calls in shell pipes: one input per line, one result per line, in order."""
+
+from __future__ import annotations
+
+import json
+import sys
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any, BinaryIO, Self
+
+from flowctl.cli.frame.flags import Flags, OutputFormat
+from flowctl.cli.frame.line_input import open_input
+from flowctl.cli.frame.output import emit_json, say, show_rows
+from flowctl.clock import within
+from flowctl.errors import CallFailed, InvalidInput, TimedOut
+from flowctl.model.calls.calls import Answer
+from flowctl.model.calls.messages import MOST_SENT, Payload
+from flowctl.model.networks.flow import Socket
+from flowctl.render.basics.table import builtin
+from flowctl.render.calls.call_tables import body_value
+from flowctl.services.calls import balancing, calls
+from flowctl.services.calls.replies import PendingCall, Requester
+from flowctl.services.control import Control
+from flowctl.services.networks import sockets
+from flowctl.text import texts
+
+AHEAD = 64
+"""Maximum number of concurrent calls."""
+_PRINT_INTERVAL, _POLL_INTERVAL = 0.02, 1.0
+"""Seconds between checks for replies, and for records, while no input arrives."""
+
+
+def lines_of(stream: BinaryIO) -> Iterator[str]:
+    """Go through the lines of an input as they come.
+
+    Raises:
+        InvalidInput: a line is no text.
+    """
+    return texts.lines(stream, texts.STDIN)
+
+
+def payloads_of(stream: BinaryIO, form: Callable[[bytes], Payload]) -> Iterator[Payload]:
+    """Read the payload in each line of an input as it comes.
+
+    Raises:
+        InvalidInput: a line cannot be read, or is too large; the message says which.
+    """
+
+    def checked(line: bytes) -> Payload:
+        payload = form(line)
+        if len(payload.body) > MOST_SENT:
+            raise InvalidInput(
+                f"{len(payload.body):,} bytes are over the limit of {MOST_SENT >> 20} MiB",
+                remedy="send a path or URL of the data instead",
+            )
+        return payload
+
+    if form is calls.bytes_payload:
+        lines = (line.rstrip(b"\r\n") for line in stream)
+    else:
+        lines = (line.encode() for line in lines_of(stream))
+    return calls.line_payloads(lines, checked)
+
+
+def target_of(control: Control, word: str, key: str = "") -> balancing.Target:
+    """Return the socket with a name, or all sockets that run `function/MODULE.TASK`."""
+    kind, slash, rest = word.partition("/")
+    if slash and kind in ("function", "functions"):
+        return balancing.target_of(control, rest, key)
+    socket = sockets.find(control, rest if slash and kind in ("socket", "sockets", "so") else word)
+    return balancing.Target(sockets=[socket], scope=socket.queue, key=key)
+
+
+def ids_of(lines: Iterable[str]) -> Iterator[str]:
+    """Go through the call ids in lines: bare ones, or objects as `send -o jsonl` prints them."""
+    for line in lines:
+        word = line.strip()
+        if not word:
+            continue
+        if word.startswith("{"):
+            try:
+                word = str(json.loads(word)["id"])
+            except (ValueError, KeyError) as error:
+                raise InvalidInput(f"expected a call ID, got {word[:80]}") from error
+        yield word.removeprefix("call/")
+
+
+class _Flight:
+    """Calls whose results are not printed yet, in the order of their lines."""
+
+    def __init__(self, results: Results, control: Control, limit: float) -> None:
+        self._results, self._control, self._limit = results, control, limit
+        self._calls: deque[tuple[PendingCall, float]] = deque()
+        self._polled = 0.0
+        self.failed = 0
+
+    def add(self, pending: PendingCall) -> None:
+        self._calls.append((pending, self._control.clock.monotonic()))
+
+    def print(self, most: int) -> None:
+        """Print what has an answer, and wait for it while more than `most` are in flight."""
+        while self._calls and (self._calls[0][0].answer or len(self._calls) > most):
+            pending, _ = self._calls.popleft()
+            try:
+                answer = pending.wait(self._control, self._limit or None)
+            except TimedOut as error:
+                raise late(error, pending) from error
+            self.failed += self._results.print(answer)
+
+    def on_idle(self) -> float | None:
+        """Print results while the input is silent."""
+        now = self._control.clock.monotonic()
+        if self._calls and now - self._polled >= _POLL_INTERVAL:  # a reply may be missing
+            self._polled = now
+            for pending, _ in self._calls:
+                if pending.poll(self._control) is None:
+                    break
+        is_late = self._calls and self._limit and now - self._calls[0][1] > self._limit
+        self.print(len(self._calls) - bool(is_late))
+        return _PRINT_INTERVAL if self._calls else None
+
+
+def late(error: TimedOut, pending: PendingCall) -> TimedOut:
+    """Return the timeout of a call with the command that reads its result."""
+    remedy = f"read the result later with `flowctl result {pending.ids[-1]}`"
+    return TimedOut(error.message, remedy=remedy)
+
+
+def call_each(
+    results: Results,
+    control: Control,
+    target: balancing.Target,
+    data: str | None,
+    *,
+    form: Callable[[bytes], Payload],
+    limit: float,
+) -> int:
+    """Call for each line of the data, in the given form, and print the results in order; return how many failed.
+
+    Raises:
+        InvalidInput: a payload cannot be read; what was called before it is printed first.
+    """
+    requester, flight, chosen = (
+        Requester(control),
+        _Flight(results, control, limit),
+        deque[Socket](),
+    )
+    try:
+        for position, payload in enumerate(payloads_of(open_input(data, flight.on_idle), form)):
+            chosen = chosen or deque(balancing.balanced(control, target.sockets, AHEAD))
+            ids = target.ids([position])
+            with within(limit or None):
+                flight.add(requester.send(chosen.popleft(), [payload], key=target.key, ids=ids))
+            flight.print(AHEAD - 1)
+    except InvalidInput:
+        flight.print(0)
+        raise
+    flight.print(0)
+    return flight.failed
+
+
+class Results:
+    """Prints each result as one line; as CSV all at the end, when the columns are known."""
+
+    def __init__(self, flags: Flags) -> None:
+        self._flags = flags
+        self._rows: list[Any] = []
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        """Print the rows of CSV, also those before an error."""
+        if self._flags.output is OutputFormat.CSV:
+            show_rows(self._rows, self._flags)
+
+    def print(self, answer: Answer) -> bool:
+        """Print a result, or report how the call failed; return whether it failed."""
+        try:
+            calls.refuse_failed(answer)
+        except CallFailed as error:
+            say(self._flags, f"failed: {error.message}")
+            return True
+        body = answer.body or b""
+        if self._flags.output is OutputFormat.CSV:
+            self._rows.append(body_value(answer.content_type, body))
+        elif answer.content_type == calls.JSON:
+            emit_json(body.decode(errors="replace").replace("\n", " ") + "\n")
+        else:
+            value = body_value(answer.content_type, body)
+            emit_json(json.dumps(builtin(value), ensure_ascii=False) + "\n")
+        sys.stdout.flush()
+        return False

@@ -1,0 +1,112 @@
+"""Print errors with their remedies, as JSON if the output format is JSON."""
+
+from __future__ import annotations
+
+import json
+import os
+import traceback
+from collections.abc import Sequence
+from typing import Any
+
+from typer._click.exceptions import ClickException, MissingParameter, UsageError
+
+from flowctl.cli.frame import exit_codes
+from flowctl.cli.frame.flags import wants_json
+from flowctl.cli.frame.streams import tell
+from flowctl.config.paths import find_paths
+from flowctl.errors import FlowError, Misconfigured, NotFound, Problem, RecipeError
+from flowctl.render.basics.kinds import KINDS, is_kind, kind_of, plural_of
+
+
+def report_error(error: FlowError, words: Sequence[str]) -> int:
+    """Print an expected error; return the exit code."""
+    code = exit_codes.code_of(error)
+    if "--debug" in words:
+        tell("".join(traceback.format_exception(error)))
+    details: dict[str, Any] = {}
+    lines: list[str] = []
+    if isinstance(error, NotFound):
+        details = {"object": f"{error.kind}/{error.name}", "near": error.near}
+    if isinstance(error, RecipeError):
+        details = {"problems": [_problem(problem) for problem in error.problems]}
+        lines = [_line(error.source, problem) for problem in error.problems]
+    remedy = error.remedy or _listing_of(error)
+    _tell(type(error).__name__, code, error.message, remedy, words, details, lines)
+    return code
+
+
+def _listing_of(error: FlowError) -> str:
+    """Return the command that lists the existing objects of the missing kind."""
+    if isinstance(error, NotFound) and is_kind(error.kind):
+        return f"flowctl ls {plural_of(kind_of(error.kind))}"
+    return ""
+
+
+def report_usage(error: ClickException, words: Sequence[str]) -> int:
+    """Print an error in the command line; return the exit code."""
+    ctx = error.ctx if isinstance(error, UsageError) else None
+    path = ctx.command_path if ctx else "flowctl"
+    message, remedy = error.format_message().rstrip("."), f"{path} --help"
+    message = message.replace("is not a valid int range", "is not a number")
+    if isinstance(error, MissingParameter) and "'KIND" in message:
+        message, remedy = "which kind?", f"{path} KIND, one of {', '.join(KINDS)}"
+    _tell("Usage", exit_codes.USAGE, message, remedy, words, {}, [])
+    return exit_codes.USAGE
+
+
+def report_crash(error: Exception, words: Sequence[str]) -> int:
+    """Print an internal error; its traceback goes to the log unless --debug is given."""
+    text = "".join(traceback.format_exception(error))
+    if "--debug" in words:
+        tell(text)
+        remedy = ""
+    else:
+        file = _keep(text)
+        remedy = f"see the traceback in {file}" if file else "add --debug for the traceback"
+    sentence = f"internal error: {type(error).__name__}: {error}"
+    _tell("Internal", exit_codes.FAILED, sentence, remedy, words, {}, [])
+    return exit_codes.FAILED
+
+
+def _tell(
+    kind: str,
+    code: int,
+    message: str,
+    remedy: str,
+    words: Sequence[str],
+    details: dict[str, Any],
+    lines: list[str],
+) -> None:
+    if wants_json(words):
+        body = {"code": code, "kind": kind, "message": message, "hint": remedy, **details}
+        text = json.dumps({"error": body}, ensure_ascii=False)
+    else:
+        text = "\n".join([f"error: {message}", *lines, *([f"try: {remedy}"] if remedy else [])])
+    tell(text + "\n")
+
+
+def _line(source: str, problem: Problem) -> str:
+    """Return a problem in the form that editors parse: `file:line:column: message`."""
+    return f"{source}:{problem}" if problem.line else f"{source}: {problem}"
+
+
+def _problem(problem: Any) -> dict[str, Any]:
+    return {
+        "line": problem.line,
+        "column": problem.column,
+        "path": problem.path,
+        "message": problem.message,
+        "hint": problem.remedy,
+    }
+
+
+def _keep(text: str) -> str:
+    """Append a traceback to the log file; return its path, or an empty text if that fails."""
+    try:
+        file = find_paths(os.environ).logs / "flowctl.log"
+        file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+        with file.open("a") as log:
+            log.write(text)
+    except (OSError, Misconfigured):
+        return ""
+    return str(file)

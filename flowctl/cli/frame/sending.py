@@ -1,0 +1,132 @@
+"""The work of `flowctl send`: payloads go out in batches, and their IDs are printed when they are durable."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+
+from flowctl.cli.frame import piping
+from flowctl.cli.frame.line_input import open_input
+from flowctl.cli.frame.payloads import Form
+from flowctl.clock import Clock
+from flowctl.errors import InvalidInput, PublishFailed
+from flowctl.model.calls.canvas import Node
+from flowctl.model.calls.messages import Payload
+from flowctl.model.ids import new_id
+from flowctl.render.basics.table import Document
+from flowctl.services.calls import balancing, canvases
+from flowctl.services.control import Control
+from flowctl.text.formatting import plural
+
+BATCH = 5000
+BATCH_BYTES = 16 * 1024 * 1024
+LINGER = 0.2
+"""Seconds for which a line of a pipe waits for further ones."""
+
+
+@dataclass
+class Sender:
+    """Sends the batches of one command. Keys count positions across all of them."""
+
+    control: Control
+    address: str
+    canvas: Node | None
+    show: Callable[[Sequence[Document]], None]
+    key: str = ""
+    delay: float = 0.0
+    broadcast: bool = False
+    sent: int = 0
+    run_id: str = field(default_factory=new_id)
+    """The run of a broadcast."""
+    _last_ids: tuple[str, ...] = ()
+
+    def send(self, payloads: Sequence[Payload]) -> None:
+        """Send payloads, and show their calls; also those that a queue accepted before it refused others."""
+        if self.canvas is None:
+            self._send_to_sockets(payloads)
+        else:
+            network = self.control.settings.network
+            ids = canvases.send(
+                self.control, self.canvas, payloads, network=network, key=self.key, first=self.sent
+            )
+            self.show([{"id": call_id} for call_id in ids])
+        self.sent += len(payloads)
+
+    def _send_to_sockets(self, payloads: Sequence[Payload]) -> None:
+        # Looked up for each batch: the network may change while the input is open.
+        control, target = self.control, piping.target_of(self.control, self.address, self.key)
+        if (self.broadcast or len(target.sockets) > 1) and any(part.argument for part in payloads):
+            raise InvalidInput("--arg needs one socket", remedy="name the socket")
+        ids = target.ids(range(self.sent, self.sent + len(payloads)))
+        try:
+            if self.broadcast:
+                sent = balancing.broadcast(
+                    control, target.sockets, payloads, delay=self.delay, run_id=self.run_id
+                )
+            else:
+                sent = balancing.send(
+                    control, target.sockets, payloads, key=self.key, ids=ids, delay=self.delay
+                )
+        except PublishFailed as error:
+            if len(target.sockets) == 1:
+                name = target.sockets[0].name
+                self.show([{"id": call_id, "socket": name} for call_id in error.accepted])
+            # Earlier batches make it a partial success, which has its own exit code.
+            error.accepted = error.accepted or self._last_ids
+            raise
+        self._last_ids = tuple(call_id for call_id, _ in sent[-1:])
+        self.show([{"id": call_id, "socket": socket.name} for call_id, socket in sent])
+
+
+class _Batch:
+    """Payloads that are read and not sent yet."""
+
+    def __init__(self, sender: Sender, clock: Clock) -> None:
+        self._sender, self._clock = sender, clock
+        self._payloads: list[Payload] = []
+        self._size, self._due = 0, 0.0
+
+    def add(self, payload: Payload) -> None:
+        if not self._payloads:
+            self._due = self._clock.monotonic() + LINGER
+        self._payloads.append(payload)
+        self._size += len(payload.body)
+        if len(self._payloads) >= BATCH or self._size >= BATCH_BYTES:
+            self.flush()
+
+    def on_idle(self) -> float | None:
+        if self._payloads and (left := self._due - self._clock.monotonic()) > 0:
+            return left
+        self.flush()
+        return None
+
+    def flush(self) -> None:
+        payloads, self._payloads, self._size = self._payloads, [], 0
+        if payloads:
+            self._sender.send(payloads)
+
+
+def send_lines(sender: Sender, data: str | None, form: Form) -> None:
+    """Send each line of the data, or of stdin soon after it arrives.
+
+    Raises:
+        InvalidInput: a line is invalid. Of a file nothing was sent; of a pipe nothing, or all lines before it.
+    """
+    batch = _Batch(sender, sender.control.clock)
+    if (stream := open_input(data, batch.on_idle)).seekable():
+        start = stream.tell()
+        for _ in piping.payloads_of(stream, form):
+            pass
+        stream.seek(start)
+    try:
+        for payload in piping.payloads_of(stream, form):
+            batch.add(payload)
+    except InvalidInput as error:
+        if not sender.sent:
+            raise
+        batch.flush()
+        message = f"{error.message} ({plural(sender.sent, 'line')} sent before)"
+        raise InvalidInput(message, remedy=error.remedy) from error
+    batch.flush()
+    if not sender.sent:
+        sender.send([])  # reports an unknown socket

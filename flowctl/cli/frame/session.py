@@ -1,0 +1,130 @@
+"""The session of a command: global options, settings, and the connection to the cluster."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+
+import typer
+
+from flowctl.cli.frame.flags import Flags
+from flowctl.clock import within
+from flowctl.config.settings import Settings, load
+from flowctl.errors import InvalidInput, Refused
+from flowctl.services.control import Control, open_control
+from flowctl.text import texts
+
+PATIENCE = 4.0
+"""Seconds to wait for the broker before reporting it as unreachable."""
+
+
+@dataclass
+class Session:
+    """One run of the command line."""
+
+    flags: Flags
+
+    @cached_property
+    def settings(self) -> Settings:
+        """The settings, overridden by the command line."""
+        return load(overrides={"network": self.flags.network, "context": self.flags.context})
+
+    @contextmanager
+    def control(
+        self, *, migrate: bool = False, timeout: float = 0.0, allow_newer: bool = False
+    ) -> Iterator[Control]:
+        """Open the control; create an embedded database if it does not exist.
+
+        With `migrate`, migrate the database first. `timeout` limits all operations together, in
+        seconds; 0 means no limit. `allow_newer` accepts a schema with which daemons of this version work.
+        """
+        from flowctl.services.maintenance import database
+
+        if self.settings.state.startswith("sqlite:"):
+            self.settings.paths.make()
+        with (
+            within(timeout or None),
+            open_control(self.settings, name="flowctl", patience=PATIENCE) as control,
+        ):
+            if migrate:
+                database.migrate(control)
+            database.make_ready(control, allow_newer=allow_newer)
+            typed = os.fsencode(shlex.join(["flowctl", *sys.argv[1:]]))
+            yield control.acting("cli", typed.decode(errors="replace"))
+
+    def confirm(self, question: str, *, yes: bool) -> None:
+        """Ask for confirmation unless `yes` is set.
+
+        In a production context, the user must type its name; `yes` has no effect.
+
+        Raises:
+            InvalidInput: there is no terminal to ask on.
+            Refused: the user declined.
+        """
+        name = self.settings.context if self.settings.production else ""
+        if (self.flags.confirm == name) if name else yes:
+            return
+        if self.flags.confirm and name:
+            raise Refused(
+                f"--confirm {self.flags.confirm} does not match context {name}: nothing was changed"
+            )
+        given = f"--confirm {name}" if name else "-y"
+        if not self.flags.asks or not sys.stdin.isatty():
+            raise InvalidInput(
+                f"confirmation required: {question}", remedy=f"add {given} to confirm"
+            )
+        sys.stderr.write(f"{question} [type {name}] " if name else f"{question} [y/N] ")
+        sys.stderr.flush()
+        said = sys.stdin.readline().strip()
+        if said != name if name else said.lower() not in ("y", "yes"):
+            raise Refused("nothing was changed")
+
+
+def session_of(ctx: typer.Context) -> Session:
+    """Return the session of the command line."""
+    session = ctx.find_object(Session)
+    assert session is not None
+    return session
+
+
+def read_text(place: str) -> str:
+    """Return the text of a file, or of stdin for `-`.
+
+    Raises:
+        InvalidInput: it cannot be read or is not text.
+    """
+    try:
+        return texts.decode(read_stdin(), texts.STDIN) if place == "-" else texts.read(Path(place))
+    except OSError as error:
+        raise InvalidInput(f"cannot read {place}: {error.strerror}") from error
+
+
+def read_code(place: str) -> str:
+    """Return the code in a file, or on stdin for `-`.
+
+    Raises:
+        InvalidInput: it cannot be read or is empty.
+    """
+    text = read_text(place)
+    if not text.strip():
+        raise InvalidInput(f"{'stdin' if place == '-' else place} is empty")
+    return text
+
+
+def read_stdin() -> bytes:
+    """Return all of stdin.
+
+    Raises:
+        InvalidInput: stdin is a terminal, so nothing was piped in.
+    """
+    if sys.stdin.isatty():
+        raise InvalidInput(
+            "nothing was piped in", remedy="give the data as an argument, or pipe it"
+        )
+    return sys.stdin.buffer.read()

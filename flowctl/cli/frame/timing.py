@@ -1,0 +1,38 @@
+"""`flowctl call --timing`: where the time of a call went."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Annotated
+
+import typer
+
+from flowctl.cli.frame.streams import tell
+from flowctl.clock import boot_id
+from flowctl.model.calls.timing import CallTimes
+from flowctl.render.calls.call_times import times_text
+from flowctl.services.control import Control
+
+IsTimed = Annotated[
+    bool,
+    typer.Option("--timing", help="Print the duration of each step of the call to stderr."),
+]
+
+
+def begin(control: Control) -> CallTimes:
+    """Return the times of a call that begins now."""
+    control.broker.blocked()  # opens the connection, which is not a part of the call
+    return CallTimes(boot_id(), control.clock.monotonic())
+
+
+@contextmanager
+def shown(control: Control, times: CallTimes | None) -> Iterator[None]:
+    """End a call, and show its times after the block, which prints the result or raises its failure."""
+    if times is not None:
+        times.ended = control.clock.monotonic()
+    try:
+        yield
+    finally:
+        if times is not None:
+            tell(times_text(times.steps()))

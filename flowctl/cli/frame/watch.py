@@ -1,0 +1,90 @@
+"""`--watch`: keep a listing up to date on a terminal, or print changes as JSON lines in a pipe."""
+
+from __future__ import annotations
+
+import shutil
+import sys
+import threading
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from flowctl.cli.frame.flags import Flags, OutputFormat
+from flowctl.cli.frame.output import emit, grid, show_lines, show_names
+from flowctl.cli.frame.output_filters import shaped
+from flowctl.render.basics.table import Table
+from flowctl.services.control import Control
+from flowctl.text.formatting import clock_time
+
+_PAUSE = 1.0
+
+
+def watch(control: Control, look: Callable[[], Table], flags: Flags) -> None:
+    """Show a listing until Ctrl-C."""
+    watch_all(control, lambda: [look()], flags)
+
+
+def watch_all(control: Control, look: Callable[[], Sequence[Table]], flags: Flags) -> None:
+    """Show listings until Ctrl-C; in a pipe, print their changes."""
+
+    def shown() -> list[Table]:
+        return [shaped(table, flags) for table in look()]
+
+    if _is_screen(flags):
+        _in_place(control, lambda: text(shown(), flags))
+    else:
+        _as_lines(shown, flags)
+
+
+def text(tables: Sequence[Table], flags: Flags) -> str:
+    """Return the tables as text, with headings if there are several."""
+    shown = [grid(table, flags) or f"no {table.kind}\n" for table in tables]
+    if len(tables) == 1:
+        return shown[0]
+    pairs = zip(tables, shown, strict=True)
+    return "\n".join(f"{table.kind.capitalize()}\n{grid_text}" for table, grid_text in pairs)
+
+
+def _is_screen(flags: Flags) -> bool:
+    return sys.stdout.isatty() and flags.output in (OutputFormat.TABLE, OutputFormat.WIDE)
+
+
+def _in_place(control: Control, look: Callable[[], str]) -> None:
+    never = threading.Event()
+    while True:
+        lines = look().splitlines()
+        room = shutil.get_terminal_size().lines - 2
+        head = f"{clock_time(control.clock.now())}  (press Ctrl-C to stop)"
+        # Overwrite line by line and clear the rest, which avoids flicker.
+        shown = "".join(f"{line}\x1b[K\n" for line in [head, *lines[:room]])
+        emit(f"\x1b[H{shown}\x1b[J")
+        sys.stdout.flush()
+        never.wait(_PAUSE)
+
+
+def _as_lines(look: Callable[[], Sequence[Table]], flags: Flags) -> None:
+    never = threading.Event()
+    known: dict[str, dict[str, Any]] = {}
+    while True:
+        for table in look():
+            present = dict(zip(table.names, table.items, strict=True))
+            before = known.get(table.kind, {})
+            if flags.output is OutputFormat.NAME:
+                show_names(
+                    name for name in present | before if before.get(name) != present.get(name)
+                )
+            else:
+                show_lines(changed(before, present), flags)
+            known[table.kind] = present
+        sys.stdout.flush()
+        never.wait(_PAUSE)
+
+
+def changed(known: dict[str, Any], present: dict[str, Any]) -> list[dict[str, Any]]:
+    """Return the added, changed and deleted objects of a listing."""
+    told = [
+        {"change": "changed" if name in known else "added", **item}
+        for name, item in present.items()
+        if known.get(name) != item
+    ]
+    gone = [{"change": "deleted", **item} for name, item in known.items() if name not in present]
+    return told + gone

@@ -1,0 +1,1 @@
+"""Configuration of a process: settings, contexts, folders, server addresses and credentials."""

@@ -1,0 +1,73 @@
+"""Server URLs that systemd passes to the daemons as credential files."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+
+from flowctl.errors import Misconfigured, NotText
+from flowctl.text import texts
+
+STORE = Path("/etc/credstore")
+"""Folder where root stores the URLs; the units refer to these files."""
+SERVERS = {"state": "state database", "broker": "broker"}
+SECRET_KEYS = "secret_keys"
+"""The credential with the keys that decrypt secrets of functions."""
+REQUIRED = "FLOWCTL_REQUIRED"
+"""Variable that lists the credentials a unit was installed with.
+
+Without them, its daemon would serve another cluster."""
+
+
+def file_for(program: str, credential: str, root: Path = Path("/")) -> Path:
+    """Return the credential file of a daemon: its own, such as `flowctl-api.state`, or the common one."""
+    own = STORE / f"flowctl-{program}.{credential}"
+    return own if (root / own.relative_to("/")).exists() else STORE / f"flowctl.{credential}"
+
+
+def read_secret(path: Path) -> str:
+    """Return the text of a file without surrounding white space.
+
+    Raises:
+        Misconfigured: its encoding is unknown.
+        OSError: it cannot be read.
+    """
+    try:
+        return texts.read(path).strip()
+    except NotText as error:
+        raise Misconfigured(error.message, remedy=error.remedy) from error
+
+
+def find_credentials(environ: Mapping[str, str]) -> list[tuple[str, Path]]:
+    """Return the settings passed by systemd (LoadCredential=), with their files.
+
+    Raises:
+        Misconfigured: the files cannot be read.
+    """
+    folder = environ.get("CREDENTIALS_DIRECTORY", "")
+    if not folder:
+        return []
+    paths = ((name, Path(folder) / f"flowctl.{name}") for name in (*SERVERS, SECRET_KEYS))
+    try:
+        # For a missing credential, the units pass a file with an empty line.
+        return [(name, path) for name, path in paths if path.is_file() and read_secret(path)]
+    except OSError as error:  # with the defaults, the daemon would serve another cluster
+        raise Misconfigured(
+            f"cannot read the credentials in {folder}: {error.strerror}",
+            remedy="if systemd runs in a container, share its mounts: mount --make-rshared /",
+        ) from error
+
+
+def check_required(values: Mapping[str, str], environ: Mapping[str, str]) -> None:
+    """Check that the credentials this daemon was installed with are still there.
+
+    Raises:
+        Misconfigured: the URL of one is missing.
+    """
+    for name in environ.get(REQUIRED, "").split(","):
+        if name in SERVERS and not values[name]:
+            file = STORE / f"flowctl.{name}"
+            raise Misconfigured(
+                f"the URL of the {SERVERS[name]} is missing, but this daemon was installed with one",
+                remedy=f"write it to {file}, or run `flowctl service install` again to serve only this machine",
+            )

@@ -1,0 +1,1 @@
+"""What runs: messages, calls, joins and canvases."""

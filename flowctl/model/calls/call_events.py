@@ -1,0 +1,98 @@
+"""Events of calls: workers pack those of a commit into one event, and readers unpack them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from msgspec import Struct
+
+from flowctl import decoding
+from flowctl.errors import InvalidInput
+from flowctl.model.calls.messages import Failure
+
+BATCH = "batch"
+"""The kind of the event that contains the calls of one commit."""
+STARTED, ORPHANED = "started", "orphaned"
+"""Actions of events that count the starts of a call, each of which may have crashed its worker."""
+OUTCOMES = ("retried", "failed", "cancelled", "sent again")
+"""Actions of events that reset this count."""
+BY_USER = Failure(type="cancelled", message="cancelled by a user")
+"""The failure of calls that a user cancelled while they waited."""
+MOST_DATA = 64 * 1024
+"""Maximum size of a value that user code emits, in bytes of JSON."""
+
+
+class Mark(NamedTuple):
+    """A position in the stream of events; later events were written after it."""
+
+    writer: int = 0
+    """The transaction, if the database provides its ID; otherwise 0."""
+    id: int = 0
+    nth: int = 0
+    """The last document of the event that was returned; 0 means all of them."""
+
+    def __str__(self) -> str:
+        """Return the text that `parse_mark` reads."""
+        return ".".join(map(str, self))
+
+
+def parse_mark(text: str) -> Mark:
+    """Return the position in a text.
+
+    >>> parse_mark(str(Mark(7, 12, 3)))
+    Mark(writer=7, id=12, nth=3)
+
+    Raises:
+        InvalidInput: the text is malformed.
+    """
+    parts = text.split(".")
+    if len(parts) != len(Mark._fields) or not all(part.isdecimal() for part in parts):
+        raise InvalidInput(f'"{text}" is no id of an event', remedy="such as 0.1204.3")
+    return Mark(*map(int, parts))
+
+
+class Attempt(Struct, frozen=True, array_like=True):
+    """One attempt at a call, as a commit reports it. Times are microseconds since 1970."""
+
+    call: str
+    run: str
+    socket: str
+    status: str
+    attempt: int
+    parent: str
+    plug: str
+    replays: str
+    received: int
+    started: int
+    finished: int
+    """0 while the call runs."""
+    duration: float
+    outputs: int
+    size: int
+    error: str
+    is_told: bool
+    """Whether the start was reported before."""
+    traceparent: str = ""
+    """The trace that the run belongs to, as in the W3C header of this name; empty if none was sent."""
+
+
+class Attempts(Struct, frozen=True, array_like=True):
+    """The calls of one commit."""
+
+    worker: str
+    agent: str
+    lives: list[Attempt]
+
+
+_decode = decoding.json_decoder(Attempts).decode
+
+
+def unpacked(note: str) -> Attempts:
+    """Return the data of an event of kind `batch`."""
+    return _decode(note)
+
+
+def packed(worker: str, agent: str, lives: Sequence[Attempt]) -> Attempts:
+    """Return the documents in an event of kind `batch`."""
+    return Attempts(worker, agent, list(lives))

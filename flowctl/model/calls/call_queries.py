@@ -1,0 +1,110 @@
+"""Filters of recorded calls, and what queries about calls return."""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+from msgspec import Struct
+
+from flowctl.model.calls.calls import Call
+from flowctl.model.ids import CallId, RunId
+from flowctl.model.states import CallStatus
+
+
+class CallFilter(Struct, frozen=True, kw_only=True):
+    """The filter of a listing of calls."""
+
+    network: str = ""
+    processor: str = ""
+    socket: str = ""
+    """`processor.socket`."""
+    status: tuple[CallStatus, ...] = ()
+    run_id: str = ""
+    parent: str = ""
+    since: datetime | None = None
+    until: datetime | None = None
+    text: str = ""
+    """Part of the ID or of the failure message."""
+    ascending: bool = False
+    """Whether the oldest calls come first, unless `sort` is given."""
+    sort: str = ""
+    """One of `SORTED_AT_ONCE` or `SORTED_IF_FEW`, with the prefix `-` for descending order."""
+    limit: int = 50
+    offset: int = 0
+    most: int | None = None
+    """Maximum of the total count; None counts all, which may take long."""
+
+
+SORTED_AT_ONCE = ("received_at",)
+"""Columns with an index, by which any number of calls can be sorted."""
+SORTED_IF_FEW = (
+    "attempt", "duration", "finished_at", "outputs", "size", "socket", "started_at", "status",
+)  # fmt: skip
+"""Columns by which few calls, selected by a filter, can be sorted in memory."""
+
+
+class InputRate(Struct, frozen=True, kw_only=True):
+    """Throughput of one input of a socket in a period."""
+
+    socket: str
+    """`processor.socket`."""
+    plug: str
+    """The plug of the calls; empty for direct ones."""
+    status: CallStatus
+    calls: int
+    seconds: float
+    """Total duration of their functions."""
+    first: datetime
+    """End of the first of them."""
+
+
+class RunCount(Struct, frozen=True, kw_only=True):
+    """Counts that show whether a run has ended: every message has become a call that has ended."""
+
+    calls: int
+    """Calls that are terminal or waiting in a join."""
+    outputs: int
+    """Messages that these calls sent."""
+    failed: int
+    running: int
+    waiting: int
+
+    def is_quiet(self, seeds: int) -> bool:
+        """Return whether all calls that resulted from the `seeds` first messages have ended."""
+        return self.running == 0 and self.calls >= seeds + self.outputs
+
+
+class Unconfirmed(Struct, frozen=True):
+    """The workers that did not confirm a cancellation."""
+
+    workers: tuple[str, ...] = ()
+    """Workers that did not do so in time."""
+    older: tuple[str, ...] = ()
+    """Workers of earlier releases, which cannot confirm it but had time to read it."""
+
+
+class Cancelled(Struct, frozen=True, kw_only=True):
+    """The result of cancelling a run. Workers drop its queued messages when they receive them."""
+
+    run_id: RunId
+    calls: int
+    """Calls that were running; their workers cancel them."""
+    values: int
+    """Values that waited in joins."""
+    canvases: int
+    unconfirmed: tuple[str, ...] = ()
+    """Workers that did not confirm the cancellation in time: they may still start calls of the run."""
+    older_workers: tuple[str, ...] = ()
+    """Workers of earlier releases, which obey the cancellation but cannot confirm it."""
+
+
+class CancelledCall(Struct, frozen=True, kw_only=True):
+    """The result of cancelling a call."""
+
+    id: CallId
+    call: Call | None
+    """Its record; None if its message is still queued."""
+    unconfirmed: tuple[str, ...] = ()
+    """Workers that did not confirm the cancellation in time: one of them may still run the call."""
+    older_workers: tuple[str, ...] = ()
+    """Workers of earlier releases, which obey the cancellation but cannot confirm it."""

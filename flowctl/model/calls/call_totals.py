@@ -1,0 +1,34 @@
+"""Totals of the calls of each processor: numbers that only grow, for metrics."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import Counter
+from collections.abc import Iterable
+
+from flowctl.model.calls.call_events import Attempt
+from flowctl.model.states import CallStatus
+
+Totals = dict[tuple[str, str], Counter[str]]
+"""By network and processor: the number of calls by outcome, of retries (`retrying`), of ended calls by range
+of their duration, and `MICROSECONDS`."""
+
+OUTCOMES = (CallStatus.FINISHED, CallStatus.FAILED, CallStatus.CANCELLED)
+"""How a call ends."""
+MICROSECONDS = "microseconds"
+"""The sum of the durations of ended calls."""
+BOUNDS = (0.005, 0.025, 0.1, 0.5, 2.5, 10.0, 60.0, 300.0, 1800.0)
+"""The upper bounds of the ranges of durations, in seconds; the last range has none."""
+RANGES = (*map(str, BOUNDS), "+Inf")
+"""The names of the ranges, as Prometheus writes them."""
+
+
+def totals_of(attempts: Iterable[Attempt]) -> Counter[str]:
+    """Return what these attempts add to the totals of their processor."""
+    over = [attempt for attempt in attempts if attempt.finished]
+    found = Counter(attempt.status for attempt in over)
+    durations = [attempt.duration for attempt in over if attempt.status in OUTCOMES]
+    found.update(RANGES[bisect_left(BOUNDS, duration)] for duration in durations)
+    if durations:
+        found[MICROSECONDS] = round(sum(durations) * 1e6)
+    return found

@@ -1,0 +1,89 @@
+"""Records of calls: their state, result and events."""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+from msgspec import Struct
+
+from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.timing import WorkerTimes
+from flowctl.model.ids import CallId, RunId
+from flowctl.model.states import CallStatus
+
+
+class Call(Struct, frozen=True):
+    """The record of one execution of a socket."""
+
+    id: CallId
+    run_id: RunId
+    parent: str
+    network: str
+    socket: str
+    """`processor.socket`."""
+    plug: str
+    argument: str
+    status: CallStatus
+    attempt: int
+    worker: str
+    agent: str
+    sent_at: datetime | None
+    received_at: datetime | None
+    started_at: datetime | None
+    finished_at: datetime | None
+    duration: float | None
+    """Duration of the function in seconds."""
+    outputs: int
+    """Number of messages that it sent."""
+    failure: Failure | None = None
+    output: str = ""
+    """Output of the function, truncated; empty in listings."""
+    size: int = 0
+    """Size of the result in bytes."""
+    replays: str = ""
+    """The call that this one repeated."""
+
+    @property
+    def is_unrun(self) -> bool:
+        """Whether it ended without a worker: its message expired, was purged, or lost its consumer."""
+        has_ended = self.status in (CallStatus.FAILED, CallStatus.CANCELLED)
+        return has_ended and not self.worker and self.started_at is None
+
+
+class Result(Struct, frozen=True, kw_only=True):
+    """The result of a call."""
+
+    call_id: CallId
+    content_type: str
+    body: bytes
+
+
+class Answer(Struct, frozen=True, kw_only=True):
+    """The outcome of a call, for a client that waits for it."""
+
+    id: CallId
+    socket: str
+    """`processor.socket`."""
+    status: CallStatus
+    failure: Failure | None = None
+    content_type: str = "application/json"
+    body: bytes | None = None
+    """The result; None if there is none, or if only the record contains it."""
+    times: WorkerTimes | None = None
+    """Set if the sender requested it."""
+
+
+class Event(Struct, frozen=True, kw_only=True):
+    """A recorded event of an object."""
+
+    id: int
+    at: datetime
+    kind: str
+    """The noun: call, worker, deployment, processor, agent, network, schedule, user ..."""
+    object: str
+    """The name (or call id) of the object."""
+    action: str
+    """received, prerun, postrun, failed, retried, status, applied, scaled ..."""
+    note: str
+    network: str = ""
+    run_id: str = ""

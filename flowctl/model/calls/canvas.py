@@ -1,0 +1,258 @@
+"""A canvas: calls that make up one larger call, as a tree of patterns whose leaves are sockets.
+
+The tree is immutable once it is sent. Messages carry only a `Pointer` to their node. The next steps after
+a result are derived from the tree and the node (`planning/canvas.py`), in the transaction that records the
+result (`state/calls/canvas.py`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Annotated, Union
+
+from msgspec import Struct
+
+from flowctl.model.calls.calls import Answer
+from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing
+from flowctl.model.declarations import CommandOption, RecipeKey
+from flowctl.model.ids import CallId, RunId, descendant_id
+from flowctl.model.states import CallStatus
+
+Path = tuple[int, ...]
+"""The path of a node: indexes of children from the root; chunks of a segment count as children."""
+
+BOUND = "application/x-flowctl-bound+json"
+"""Content type of an input that is combined with arguments given in the canvas."""
+FAILURE = "application/x-flowctl-failure+json"
+"""Content type of a message that reports the failure of a canvas in a recipe."""
+START, COMPLETE = "start", "complete"
+"""The sockets of a processor that is a canvas: one receives the input, the other forwards the result."""
+DEEPEST = 200
+"""Maximum nesting of patterns."""
+
+
+class CanvasKeys(Struct, frozen=True, kw_only=True):
+    """The keys of a processor that declare its canvas; a `ProcessorSpec` has it as one expression."""
+
+    steps: Annotated[
+        tuple[str, ...],
+        RecipeKey(
+            "pipeline, parallel, funnel, segment: sockets to call; a nested list runs in parallel.",
+            "steps",
+        ),
+        CommandOption(
+            "pipeline, parallel, funnel, segment: socket to call, or a canvas such as"
+            " 'a.x | [b.y, c.z]' (repeatable).",
+            "--step",
+            "CANVAS",
+        ),
+    ] = ()
+    final: Annotated[
+        str, RecipeKey("funnel: socket that receives the list of results.", "step"), CommandOption()
+    ] = ""
+    size: Annotated[
+        int | None, RecipeKey("segment: number of values per call.", least=1), CommandOption()
+    ] = None
+    errors: Annotated[
+        bool,
+        RecipeKey(
+            "If a branch fails: fail the call (stop) or keep the failure as a value (keep).",
+            "errors",
+            "stop",
+        ),
+        CommandOption(
+            "parallel, funnel, segment: return failures as values, or fail at the first.",
+            "--keep-errors/--stop-at-errors",
+        ),
+    ] = False
+
+
+class Step(Struct, frozen=True, kw_only=True, tag_field="node", tag="step"):
+    """A call of a socket with the input."""
+
+    socket: str
+    """`processor.socket`, with the prefix `network/` for another network."""
+    args: str = ""
+    """JSON list of positional arguments that replace the input."""
+    named: str = ""
+    """JSON object of keyword arguments, which are combined with the input."""
+
+
+class Pipeline(Struct, frozen=True, kw_only=True, tag_field="node", tag="pipeline"):
+    """Steps in sequence, each with the result of the previous one."""
+
+    steps: tuple[Node, ...]
+
+
+class Parallel(Struct, frozen=True, kw_only=True, tag_field="node", tag="parallel"):
+    """Branches in parallel with the same input; the result is the list of results, in order."""
+
+    branches: tuple[Node, ...]
+    keep: bool = False
+    """Whether a failure becomes the result of its branch, instead of failing the canvas."""
+
+
+class Funnel(Struct, frozen=True, kw_only=True, tag_field="node", tag="funnel"):
+    """Branches in parallel, then `final` with the list of their results."""
+
+    branches: tuple[Node, ...]
+    final: Node
+    keep: bool = False
+
+
+class Segment(Struct, frozen=True, kw_only=True, tag_field="node", tag="segment"):
+    """A list split into chunks of `size`, with one call per chunk; the result is the list of results."""
+
+    step: Node
+    size: int
+    keep: bool = False
+
+
+Node = Union[Step, Pipeline, Parallel, Funnel, Segment]  # noqa: UP007 - msgspec resolves it by name
+
+
+class Pointer(Struct, frozen=True):
+    """The node of a canvas that a call executes."""
+
+    canvas: CallId
+    path: Path
+    keep: bool = False
+    """Whether a failure becomes a result here, without a dead letter."""
+
+    def text(self) -> str:
+        """Return the text for messages.
+
+        >>> Pointer("c1", (0, 17), keep=True).text()
+        'c1:0.17?'
+        """
+        return f"{self.canvas}:{path_text(self.path)}{'?' * self.keep}"
+
+
+def read_pointer(text: str) -> Pointer | None:
+    """Return the pointer in a message, or None if there is no valid one.
+
+    >>> read_pointer("c1:0.17?")
+    Pointer(canvas='c1', path=(0, 17), keep=True)
+    >>> read_pointer("c1:"), read_pointer("nonsense"), read_pointer("c1:x")
+    (Pointer(canvas='c1', path=(), keep=False), None, None)
+    """
+    canvas, colon, place = text.rpartition(":")
+    path = read_path(place.removesuffix("?"))
+    if not colon or not canvas or path is None:
+        return None
+    return Pointer(CallId(canvas), path, place.endswith("?"))
+
+
+def path_text(path: Path) -> str:
+    """Return a path as text, such as `0.17`; empty for the root."""
+    return ".".join(map(str, path))
+
+
+def read_path(text: str) -> Path | None:
+    """Return the path in a text of `path_text`, or None if it is malformed."""
+    parts = text.split(".") if text else []
+    if not all(part.isascii() and part.isdigit() and len(part) < 10 for part in parts):
+        return None
+    return tuple(map(int, parts))
+
+
+def around(path: Path) -> list[Path]:
+    """Return the paths of the patterns that contain a node, without the root.
+
+    >>> around((1, 0, 2))
+    [(1,), (1, 0)]
+    """
+    return [path[:depth] for depth in range(1, len(path))]
+
+
+def place_id(canvas: CallId, path: Path) -> CallId:
+    """Return the call ID of a node, always the same; that of the root is the ID of the canvas."""
+    return CallId(descendant_id(canvas, "canvas", canvas, path_text(path))) if path else canvas
+
+
+class Canvas(Struct, frozen=True, kw_only=True):
+    """A canvas in progress."""
+
+    id: CallId
+    """Also the ID of the call that represents the canvas."""
+    run_id: str
+    network: str
+    """The default network of sockets."""
+    program: Node
+    name: str = ""
+    """The socket of the call that represents the canvas."""
+    exit: str = ""
+    """The queue that receives the result, if the canvas is part of a recipe."""
+    outer: str = ""
+    """The pointer of the outer canvas, if this one is a step of it."""
+    reply_to: str = ""
+    """The recipient of a reply with the outcome."""
+    gathers: tuple[Gather, ...] = ()
+    hops: int = 0
+    traceparent: str = ""
+    due: str = ""
+
+
+class Follow(dict[CallId, tuple[Outgoing, ...]]):
+    """Recorded calls, each with the messages that its canvas sends next."""
+
+    def __init__(
+        self,
+        won: Mapping[CallId, tuple[Outgoing, ...]] | None = None,
+        answers: Iterable[tuple[Message, Answer]] = (),
+    ) -> None:
+        super().__init__(won or {})
+        self.answers = list(answers)
+        """The recipient of the outcome of a canvas."""
+
+
+class Launch(Struct, frozen=True, kw_only=True):
+    """A canvas that starts, and its input."""
+
+    canvas: Canvas
+    body: bytes
+    content_type: str = "application/json"
+
+
+def answer_of(canvas: Canvas, body: bytes, content_type: str) -> tuple[Message, Answer]:
+    """Return the reply for a canvas that succeeded."""
+    answer = Answer(
+        id=canvas.id, socket=canvas.name, status=CallStatus.FINISHED,
+        content_type=content_type, body=body,
+    )  # fmt: skip
+    return _asked(canvas), answer
+
+
+def complaint_of(canvas: Canvas, failure: Failure) -> tuple[Message, Answer]:
+    """Return the reply for a canvas that failed."""
+    answer = Answer(id=canvas.id, socket=canvas.name, status=CallStatus.FAILED, failure=failure)
+    return _asked(canvas), answer
+
+
+def _asked(canvas: Canvas) -> Message:
+    return Message(id=canvas.id, run_id=RunId(canvas.run_id), body=b"", reply_to=canvas.reply_to)
+
+
+def children(node: Node) -> tuple[Node, ...]:
+    """Return the nodes directly below a node."""
+    if isinstance(node, Pipeline):
+        return node.steps
+    if isinstance(node, Parallel):
+        return node.branches
+    if isinstance(node, Funnel):
+        return (*node.branches, node.final)
+    return (node.step,) if isinstance(node, Segment) else ()
+
+
+def nodes(program: Node) -> Iterator[tuple[int, Node]]:
+    """Yield all nodes of a tree with their depths."""
+    waiting = [(0, program)]
+    while waiting:
+        depth, node = waiting.pop()
+        yield depth, node
+        waiting.extend((depth + 1, child) for child in reversed(children(node)))
+
+
+def name_of(node: Node) -> str:
+    """Return the name of a node: its socket, or the name of its pattern."""
+    return node.socket if isinstance(node, Step) else type(node).__name__.lower()

@@ -1,0 +1,65 @@
+"""The data that a worker commits for a delivery, and what is on record of it before."""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+from msgspec import Struct
+
+from flowctl.model.calls.calls import Call, Event
+from flowctl.model.calls.canvas import Launch
+from flowctl.model.calls.inputs import StoredInput
+from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.ids import CallId
+from flowctl.model.states import TERMINAL, CallStatus
+
+
+class Finished(Struct, kw_only=True):
+    """The commit of one delivery: the record of the call, its result and the messages it sends."""
+
+    call: Call
+    result: bytes | None = None
+    content_type: str = "application/json"
+    outgoing: tuple[Outgoing, ...] = ()
+    events: tuple[Event, ...] = ()
+    given: StoredInput = StoredInput()
+    """The input of the call."""
+    is_told: bool = False
+    """Whether the start of this attempt was reported as an event."""
+    traceparent: str = ""
+    """That of the message."""
+    pointer: str = ""
+    """The node of a canvas that the call executes."""
+    launch: Launch | None = None
+    """The canvas that starts with this call."""
+    record: bool = True
+    """False if `track` excludes this call: only its outbox is stored."""
+
+
+class Claim(Struct, frozen=True, kw_only=True):
+    """A long call that was removed from its queue and is held by a lease."""
+
+    call_id: CallId
+    queue: str
+    message: Message
+    worker: str
+    expires_at: datetime
+
+
+class Known(Struct, frozen=True, kw_only=True):
+    """The record of a call whose message was delivered again."""
+
+    status: CallStatus
+    attempt: int
+    outgoing: tuple[Outgoing, ...] = ()
+    """Committed outputs that may not have been published."""
+
+    def covers(self, attempt: int) -> bool:
+        """Return whether attempt number `attempt` has ended and must not run again."""
+        if self.status is CallStatus.RETRYING:
+            return self.attempt >= attempt
+        return self.status in TERMINAL or self.attempt > attempt
+
+    def runs(self, attempt: int) -> bool:
+        """Return whether attempt number `attempt` is recorded as running."""
+        return self.status is CallStatus.RUNNING and self.attempt == attempt

@@ -1,0 +1,31 @@
+"""Messages that workers have received from RabbitMQ, which shows them to nobody else."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+from flowctl.model.calls.messages import Outgoing
+
+
+class HeldMessages(Struct, frozen=True, kw_only=True):
+    """What the subscriptions of a process have received and not acknowledged."""
+
+    messages: tuple[Outgoing, ...] = ()
+    """Those that it holds now."""
+    returned: dict[str, str] = {}
+    """The queue by ID of those that it has returned since it was last asked."""
+    is_complete: bool = True
+    """False if it returned more than it remembers."""
+
+
+class HeldReport(Struct, frozen=True, kw_only=True):
+    """The answer of a worker to a backup, after it has stored copies of the messages that it holds."""
+
+    agent: str
+    process: str = ""
+    """The worker and its process ID; empty in the reports of earlier agents, which answer every request."""
+    queues: tuple[str, ...] = ()
+    """The queues that it consumes."""
+    returned: dict[str, str] = {}
+    """As in `HeldMessages`, like `is_complete`."""
+    is_complete: bool = True

@@ -1,0 +1,120 @@
+"""The messages that calls send over plugs, and those that announce a missing value to gathers."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+import msgspec
+
+from flowctl import decoding
+from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing
+from flowctl.model.ids import CallId, child_call_id
+from flowctl.model.networks.flow import Plug
+from flowctl.model.networks.naming import leaves_network
+
+ABSENT = "application/x-flowctl-absent"
+"""Content type of a message that announces that a position of a gather stays empty."""
+SKIPPED = Failure(
+    type="skipped", message="no value for this position; the gather completes without it"
+)
+_MAX_INPUT = 64 * 1024
+"""Bytes of input included in a failure."""
+
+
+def child_message(
+    plug: Plug,
+    message: Message,
+    index: int,
+    body: bytes,
+    content_type: str,
+    gathers: tuple[Gather, ...],
+) -> Message:
+    """Return output number `index` that the call of `message` sends over a plug."""
+    # Another network could have a plug, or a generator, of the same name.
+    is_link = leaves_network(plug.spec)
+    name = f"{plug.network}/{plug.name}" if is_link else plug.name
+    return Message(
+        id=child_call_id(message.id, name, index),
+        run_id=message.run_id,
+        body=body,
+        content_type=content_type,
+        parent=message.id,
+        plug=plug.name,
+        argument=plug.spec.argument,
+        hops=message.hops + 1,
+        gathers=() if is_link else gathers,
+        traceparent=message.traceparent,
+        due=message.due,
+    )
+
+
+def absences(
+    plugs: Iterable[Plug], message: Message, gathers: tuple[Gather, ...]
+) -> list[Outgoing]:
+    """Return the messages that let the gathers behind these plugs complete without a value of this call."""
+    if not gathers:
+        return []
+    return [
+        Outgoing(
+            queue=plug.queue, message=child_message(plug, message, 0, b"null", ABSENT, gathers)
+        )
+        for plug in plugs
+    ]
+
+
+def substitute_id(call_id: CallId) -> CallId:
+    """Return the ID of the `substitute` of a message."""
+    return child_call_id(call_id, ABSENT, 0)
+
+
+def substitute(message: Message) -> Message:
+    """Return the absence that takes the position of a value which ended before it entered its gather."""
+    return Message(
+        id=substitute_id(message.id),
+        run_id=message.run_id,
+        body=b"null",
+        content_type=ABSENT,
+        parent=message.id,
+        plug=message.plug,
+        hops=message.hops,
+        gathers=message.gathers,
+        traceparent=message.traceparent,
+        due=message.due,
+    )
+
+
+def find_scatter(message: Message, socket: str, generator: str) -> Gather | None:
+    """Return the scatter of a socket that a message belongs to; `generator` is the ID of the socket.
+
+    Messages of earlier releases do not contain that ID. After a renaming, their scatter is recognised only
+    if there is no other.
+    """
+    for gather in reversed(message.gathers):
+        if gather.socket == socket or (generator and gather.generator == generator):
+            return gather
+    older = [gather for gather in message.gathers if not gather.generator]
+    return older[0] if generator and len(older) == 1 else None
+
+
+def gather_key(message: Message, scatter: Gather) -> str:
+    """Return the key under which the values of a scatter wait."""
+    return f"{message.plug}:{scatter.call_id}"
+
+
+def failure_document(failure: Failure, message: Message, socket: str, worker: str) -> Failure:
+    """Return a failure with its call and input, as it is recorded and sent over error plugs."""
+    value: object = None
+    if len(message.body) <= _MAX_INPUT and message.content_type == "application/json":
+        try:
+            value = decoding.json_value(message.body)
+        except msgspec.DecodeError:
+            value = message.body.decode(errors="replace")
+    return msgspec.structs.replace(
+        failure,
+        socket=socket,
+        call_id=message.id,
+        run_id=message.run_id,
+        attempt=message.attempt,
+        worker=worker,
+        input=value,
+    )

@@ -1,0 +1,1 @@
+"""What operates a network: hosts, daemons, accounts, alerts and the change log."""

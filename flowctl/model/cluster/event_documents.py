@@ -1,0 +1,140 @@
+"""The documents of the event stream. Pure.
+
+The schema is described in docs/events.md; `VERSION` changes when a key is removed or changes its
+meaning. A call produces `received`, `prerun` and `postrun` for each attempt, once.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime, timedelta
+from fnmatch import fnmatchcase
+from typing import Any
+
+from flowctl.model.calls.call_events import BATCH, Attempt, Attempts, Mark, unpacked
+from flowctl.model.calls.calls import Event
+from flowctl.model.states import CallStatus
+
+EventDocument = dict[str, Any]
+"""An event as a JSON object."""
+VERSION = 1
+CHANNELS = ("task", "log", "data", "state")
+"""The suffixes of channels: events of calls, output of user code, and state changes."""
+EMITTED = ("log", "data")
+"""The channels that user code may emit to."""
+_TOLD_BY_POSTRUN = frozenset({"failed", "retried", "cancelled"})
+_OPEN = (CallStatus.RUNNING, CallStatus.WAITING)
+"""States of calls that have not ended: a canvas waits for its steps."""
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+
+
+def documents(mark: Mark, event: Event) -> Iterator[tuple[Mark, EventDocument]]:
+    """Yield the documents of one event in order, each with its position for resuming."""
+    found = [*_told(event)]
+    for number, told in enumerate(found, 1):
+        place = mark._replace(nth=number)
+        yield place, {"version": VERSION, "id": str(place), **told}
+
+
+def _told(event: Event) -> Iterator[EventDocument]:
+    if event.kind == BATCH:
+        batch = unpacked(event.note)
+        for life in batch.lives:
+            yield from _of_life(event, batch, life)
+    elif event.kind == "call" and event.action in EMITTED:
+        yield _emitted(event)
+    elif event.kind != "call" or event.action not in _TOLD_BY_POSTRUN:
+        yield _state(event)
+
+
+def _of_life(event: Event, batch: Attempts, life: Attempt) -> Iterator[EventDocument]:
+    base = {
+        "channel": f"{event.object}.task",
+        "kind": "call",
+        "name": life.call,
+        "network": event.network,
+        "processor": event.object,
+        "socket": life.socket,
+        "run": life.run,
+        "parent": life.parent,
+        "plug": life.plug,
+        "replays": life.replays,
+        "attempt": life.attempt,
+        "worker": batch.worker,
+        "agent": batch.agent,
+    }
+    if not life.is_told:
+        yield {"at": _iso(life.received), "action": "received", **base}
+        yield {"at": _iso(life.started), "action": "prerun", **base}
+    if life.status not in _OPEN:
+        ended = {
+            "status": life.status,
+            "duration": life.duration,
+            "outputs": life.outputs,
+            "size": life.size,
+            "error": life.error,
+            "traceparent": life.traceparent,
+        }
+        yield {"at": _iso(life.finished), "action": "postrun", **base, **ended}
+
+
+def _emitted(event: Event) -> EventDocument:
+    said = json.loads(event.note)
+    processor = str(said["socket"]).partition(".")[0]
+    return {
+        "at": _iso_of(event.at),
+        "action": event.action,
+        "channel": f"{processor}.{event.action}",
+        "kind": "call",
+        "name": event.object,
+        "network": event.network,
+        "processor": processor,
+        "socket": said["socket"],
+        "run": event.run_id,
+        "attempt": said["attempt"],
+        "data": said["data"],
+        **({"dropped": said["dropped"]} if "dropped" in said else {}),
+    }
+
+
+def _state(event: Event) -> EventDocument:
+    owner = f"{event.object}." if event.kind == "processor" else ""
+    return {
+        "at": _iso_of(event.at),
+        "action": event.action,
+        "channel": f"{owner}state",
+        "kind": event.kind,
+        "name": event.object,
+        "network": event.network,
+        "run": event.run_id,
+        "note": event.note,
+    }
+
+
+def _iso(micros: int) -> str:
+    return _iso_of(_EPOCH + timedelta(microseconds=micros))
+
+
+def _iso_of(moment: datetime) -> str:
+    return moment.astimezone(UTC).isoformat().replace("+00:00", "Z")
+
+
+def is_on(document: EventDocument, channels: Sequence[str]) -> bool:
+    """Return whether a document belongs to one of these channels; none and `global` mean all.
+
+    >>> is_on({"channel": "parse.task"}, ["parse"]), is_on({"channel": "parse.task"}, ["data"])
+    (True, False)
+    """
+    channel = str(document["channel"])
+    return not channels or any(
+        fnmatchcase(channel, wide) for word in channels for wide in _wide(word)
+    )
+
+
+def _wide(word: str) -> tuple[str, ...]:
+    if word in ("global", "*"):
+        return ("*",)
+    if word in CHANNELS:
+        return (word, f"*.{word}")
+    return (word,) if "." in word else (f"{word}.*",)

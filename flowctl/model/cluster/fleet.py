@@ -1,0 +1,124 @@
+"""Nodes, agents, deployments and workers. Sizes are in bytes."""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+from msgspec import Struct
+
+from flowctl.model.networks.flow import Record
+from flowctl.model.networks.reservations import Offer
+from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
+
+
+class Resources(Struct, frozen=True, kw_only=True):
+    """Resources of a host and their usage at one time."""
+
+    cpus: int = 0
+    cpu_percent: float = 0.0
+    """Percentage over all cores, 0 to 100."""
+    load: float = 0.0
+    """One-minute load average."""
+    memory_total: int = 0
+    memory_available: int = 0
+    disk_total: int = 0
+    disk_free: int = 0
+    container_engine: str = ""
+    """`podman` or `docker`; empty if the agent can use neither."""
+    forbidden_engine: str = ""
+    """`podman` if the host has it, but the systemd unit of the agent forbids its use."""
+    offer: Offer = Offer()
+    """What the agent of the host offers for reservations."""
+    clock_offset: int = 0
+    """Seconds by which its clock is ahead of the database's; 0 if it is about right."""
+
+    @property
+    def is_disk_full(self) -> bool:
+        """Whether less than a megabyte is free."""
+        return bool(self.disk_total) and self.disk_free < 1024**2
+
+
+class Node(Record, frozen=True, kw_only=True):
+    """A host. `name` is `<agent>.node`."""
+
+    hostname: str
+    boot_id: str
+    resources: Resources
+
+
+class Agent(Record, frozen=True, kw_only=True):
+    """The daemon on a host. Deployments refer to it by `name`."""
+
+    node: str
+    cpus: int
+    """Slots offered; at most one per core of the node, unless the agent was started with another number."""
+    labels: dict[str, str]
+    resources: Resources
+    heartbeat_at: datetime
+    sentence: str
+    """Summary of its last cycle."""
+    port: int
+    """Port for health checks and metrics over HTTP; 0 if disabled."""
+    pid: int
+    version: str
+    requested_status: Desired
+    status: AgentStatus
+
+
+class Deployment(Record, frozen=True, kw_only=True):
+    """A placement of a processor on one agent."""
+
+    network: str
+    processor: str
+    """The name of the processor."""
+    agent: str
+    cpus: int
+    requested_status: Desired
+    status: DeploymentStatus
+    reason: str = ""
+    """The reason why it is not running."""
+    pinned: bool = False
+    """Created by a user; the scheduler does not change it."""
+    failed_version: int = -1
+    """The `version` of the processor that its error concerns; -1 without one, or from older agents."""
+
+
+class Worker(Record, frozen=True, kw_only=True):
+    """The process that serves one deployment. `name` is `<agent>.<network>.<processor>.worker.<n>`."""
+
+    deployment: str
+    agent: str
+    processor: str
+    network: str
+    pid: int
+    executors: int
+    """Executors that are ready."""
+    busy: int
+    """Executors that are running a call."""
+    restarts: int
+    cpu_percent: float
+    memory: int
+    """Resident memory of the worker and its executors."""
+    commit: str
+    """The git commit of the code and the digest of its container image, as far as it has them."""
+    reason: str
+    heartbeat_at: datetime
+    status: WorkerStatus
+    generation: int = -1
+    """The generation of the processor that its executors run; -1 if its agent does not report it."""
+    requested_restarts: int = -1
+    """The `restarts` of the processor when it was started."""
+
+    @property
+    def short_commit(self) -> str:
+        """`commit` with abbreviated hashes."""
+        words = self.commit.split()
+        return " ".join(word[:19] if word.startswith("sha256:") else word[:12] for word in words)
+
+
+class Lease(Struct, frozen=True, kw_only=True):
+    """The leader among the schedulers, with the end and number of its term."""
+
+    holder: str
+    term: int
+    expires_at: datetime

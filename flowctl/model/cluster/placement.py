@@ -1,0 +1,74 @@
+"""Placement: the fleet, changes that the scheduler plans, and what an agent runs."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+from flowctl.model.cluster.fleet import Agent, Deployment, Worker
+from flowctl.model.networks.flow import Plug, Processor, Socket
+from flowctl.model.networks.secret import Secret
+
+
+class Assignment(Struct, frozen=True, kw_only=True):
+    """Everything that an agent needs to run one deployment."""
+
+    deployment: Deployment
+    processor: Processor
+    sockets: tuple[Socket, ...]
+    """The sockets of the processor."""
+    inbound: tuple[Plug, ...]
+    """Plugs whose target is one of the sockets."""
+    outbound: tuple[Plug, ...]
+    """Plugs whose source is one of the sockets."""
+    targets: tuple[Socket, ...]
+    """The targets of the outbound plugs."""
+    gathering: frozenset[str] = frozenset()
+    """Names of the outbound plugs on the way to a gather."""
+    generators: dict[str, str] = {}
+    """The IDs of the sockets whose values the inbound plugs gather, by name."""
+    secrets: tuple[Secret, ...] = ()
+    """The secrets of the processor that have a value."""
+    workers: int = 1
+    """Number of deployments of the processor, which share its rate limit."""
+    doomed: int = 0
+    """Process ID of a worker that a user wants to kill; 0 for none."""
+    commit: str = ""
+    """For a git source without a commit: the one that other workers of this version run."""
+
+
+class Fleet(Struct, frozen=True, kw_only=True):
+    """The agents and the desired state, read in one transaction."""
+
+    revision: int
+    processors: tuple[Processor, ...]
+    agents: tuple[Agent, ...]
+    deployments: tuple[Deployment, ...]
+    workers: tuple[Worker, ...]
+    strategies: dict[str, str]
+    """Name of each network to `BALANCED` or `EFFICIENT`."""
+
+
+class PlacementStep(Struct, frozen=True, kw_only=True, tag_field="step"):
+    """A change of the placement: planned by the scheduler, accepted or rejected by the store."""
+
+    network: str
+    processor: str
+    agent: str
+    deployment: str
+    """Its name; for `Create` a new one, `<processor>.deploy<N>`."""
+
+
+class Create(PlacementStep, frozen=True, kw_only=True, tag="create"):
+    """Reserve slots of an agent for a processor."""
+
+    cpus: int
+
+
+class Resize(PlacementStep, frozen=True, kw_only=True, tag="resize"):
+    """Change the number of reserved slots, and of executors."""
+
+    cpus: int
+
+
+class Retire(PlacementStep, frozen=True, kw_only=True, tag="retire"):
+    """Remove the deployment after its worker has finished its calls."""

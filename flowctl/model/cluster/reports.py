@@ -1,0 +1,95 @@
+"""Reports of the daemons: heartbeats, measurements and processed due times."""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+from msgspec import Struct
+
+from flowctl.model.cluster.fleet import Resources
+from flowctl.model.ids import CallId
+from flowctl.model.states import AgentStatus, WorkerStatus
+
+
+class AgentBeat(Struct, frozen=True, kw_only=True):
+    """The heartbeat of an agent; creates the records of agent and node if they are missing."""
+
+    name: str
+    hostname: str
+    boot_id: str
+    pid: int
+    version: str
+    cpus: int
+    labels: dict[str, str]
+    port: int
+    sentence: str
+    resources: Resources
+    status: AgentStatus
+
+
+class WorkerBeat(Struct, frozen=True, kw_only=True):
+    """The status of a worker process; creates its record if it is missing."""
+
+    name: str
+    deployment: str
+    """The name of the deployment."""
+    agent: str
+    network: str
+    processor: str
+    pid: int
+    executors: int
+    busy: int
+    restarts: int
+    cpu_percent: float
+    memory: int
+    commit: str
+    reason: str
+    status: WorkerStatus
+    generation: int = -1
+    requested_restarts: int = -1
+
+
+class Confirmation(Struct, frozen=True, kw_only=True):
+    """A worker process will start none of the calls that were cancelled up to a position."""
+
+    worker: str
+    pid: int
+    network: str
+    deployment: str
+    """The name of the deployment."""
+    position: int
+    """The position in the order of cancellations."""
+
+
+class Fire(Struct, frozen=True, kw_only=True):
+    """A due time of a schedule that was processed."""
+
+    socket: str
+    """`network.processor.socket`."""
+    due_at: datetime
+    call_id: CallId
+    """Empty if the run was skipped, or waits."""
+    sent_at: datetime | None = None
+    waiting_since: datetime | None = None
+    """Set while the scheduler still has to send the call."""
+    backfill: bool = False
+    """It makes up for a past time, so `overlap` delays it but never skips it."""
+    missed: str = ""
+    """Description of skipped runs, for the event that reports them."""
+
+
+class Sample(Struct, frozen=True, kw_only=True):
+    """A measured value."""
+
+    at: datetime
+    kind: str
+    """agent, worker, processor, queue, plug or cluster."""
+    object: str
+    metric: str
+    """cpu, memory, ready, unacked, in, out, calls, failed, duration ..."""
+    value: float
+
+
+def process_name(worker: str, pid: int) -> str:
+    """Return the name of one process of a worker."""
+    return f"{worker}:{pid}"

@@ -1,0 +1,1 @@
+"""What users declare: networks, processors, sockets, plugs, and their sources and limits."""

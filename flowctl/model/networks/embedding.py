@@ -1,0 +1,107 @@
+"""Networks that are used as processors of other networks.
+
+The database contains copies of the processors and plugs of such a network, in the network that uses it. So daemons
+and brokers treat them like all others. Recipes contain only the processor that stands for the network.
+`recipe.embedding` adds the copies, this module removes them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from msgspec import structs
+
+from flowctl.model.networks.flow import NetworkSpec, Processor, Socket
+from flowctl.model.networks.naming import plug_name
+from flowctl.model.states import ProcessorStatus
+
+_WORST_FIRST = (
+    ProcessorStatus.ERROR,
+    ProcessorStatus.PENDING,
+    ProcessorStatus.STARTING,
+    ProcessorStatus.STOPPING,
+    ProcessorStatus.RUNNING,
+    ProcessorStatus.PAUSED,
+    ProcessorStatus.STOPPED,
+)
+
+
+class EntrySocket(Socket, frozen=True, kw_only=True):
+    """A socket by which values enter a network that is used as a processor."""
+
+    exits: tuple[str, ...]
+    """The sockets whose results leave the network for such a value."""
+
+
+def owner(socket: str) -> str:
+    """Return the processor of a socket; that of another network includes the name of the network.
+
+    >>> owner("price.total"), owner("billing/price.total")
+    ('price', 'billing/price')
+    """
+    return socket.partition(".")[0]
+
+
+def declared(spec: NetworkSpec) -> NetworkSpec:
+    """Return a network as its recipe declares it, without copies of other networks."""
+    copies = {processor.name for processor in spec.processors if processor.original}
+    if not any(processor.network for processor in spec.processors):
+        return spec
+    outer = [plug for processor in spec.processors for plug in processor.wiring]
+    # A plug that only gathers the values of a copy has no end at one.
+    gathering = {plug_name(plug) for plug in outer if plug.gather}
+    own = [
+        plug
+        for plug in spec.plugs
+        if copies.isdisjoint((owner(plug.source), owner(plug.target)))
+        and plug_name(plug) not in gathering
+    ]
+    return structs.replace(
+        spec,
+        processors=tuple(
+            structs.replace(processor, wiring=())
+            for processor in spec.processors
+            if not processor.original
+        ),
+        plugs=tuple(sorted((*own, *outer), key=plug_name)),
+    )
+
+
+def copies_of(processors: Iterable[Processor], user: Processor) -> list[Processor]:
+    """Return the copies that work for a processor that stands for a network."""
+    return [
+        processor
+        for processor in processors
+        if processor.network == user.network
+        and processor.spec.original
+        and processor.spec.original.user == user.name
+    ]
+
+
+def with_totals(
+    processors: Sequence[Processor], among: Sequence[Processor] = ()
+) -> list[Processor]:
+    """Return processors; one that stands for a network has the status and concurrency of its copies.
+
+    The copies are searched `among` these processors, by default the same.
+    """
+    return [
+        _total(processor, copies_of(among or processors, processor))
+        if processor.spec.network
+        else processor
+        for processor in processors
+    ]
+
+
+def _total(user: Processor, copies: Sequence[Processor]) -> Processor:
+    found = {copy.status for copy in copies}
+    status = next((status for status in _WORST_FIRST if status in found), user.status)
+    errors = (f"{copy.name}: {copy.error}" for copy in copies if copy.error)
+    return structs.replace(
+        user,
+        spec=structs.replace(user.spec, cpus=sum(copy.spec.cpus for copy in copies)),
+        status=status,
+        error=next(errors, ""),
+        deployed_cpus=sum(copy.deployed_cpus for copy in copies),
+        running_cpus=sum(copy.running_cpus for copy in copies),
+    )

@@ -1,0 +1,386 @@
+"""Networks of processors, sockets and plugs: as users declare them, and as they are recorded.
+
+A `...Spec` contains what recipes declare. The record, named without `Spec`, adds identity, requested and
+observed status, and a receipt. Durations are in seconds, sizes in bytes.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime
+from enum import StrEnum
+from typing import Annotated
+
+from msgspec import Struct, structs
+
+from flowctl.model.declarations import CommandOption, RecipeKey
+from flowctl.model.networks.comments import Comment
+from flowctl.model.networks.container import Container
+from flowctl.model.networks.limits import QueueLimits, Rate, Retry, Scale
+from flowctl.model.networks.locks import Lock
+from flowctl.model.networks.nodes import TYPE_HELP, Inline, ProcessorType
+from flowctl.model.networks.original import Original
+from flowctl.model.networks.reservations import Reservation
+from flowctl.model.networks.schedule import Schedule
+from flowctl.model.networks.secret import SecretReference
+from flowctl.model.networks.source import Source as Source
+from flowctl.model.networks.source import SourceKind as SourceKind
+from flowctl.model.states import Desired, ProcessorStatus
+
+
+class Track(StrEnum):
+    """Which calls are recorded."""
+
+    ALL = "all"  # every call, its result and its events
+    ERRORS = "errors"  # failures only: a repeated delivery of a successful call is not recognised
+    NONE = "none"  # nothing but counters; calls may run more than once
+
+
+class JoinMode(StrEnum):
+    """How values for several arguments are combined."""
+
+    ZIP = "zip"  # each value is used once, in order of arrival
+    LATEST = "latest"  # the latest of each, as soon as one arrives
+
+
+class Join(Struct, frozen=True, kw_only=True):
+    """The join rule of a socket."""
+
+    mode: Annotated[
+        JoinMode,
+        RecipeKey("Use each value once, in order (zip), or the latest of each (latest)."),
+        CommandOption(
+            "Combine values for several arguments in order (zip), or use the latest of each.",
+            "--join",
+        ),
+    ] = JoinMode.ZIP
+    by_run: Annotated[
+        bool,
+        RecipeKey("Combine only values of the same run.", "same_run", name="by"),
+        CommandOption("Combine only values of the same run, or of any run.", "--by-run/--any-run"),
+    ] = False
+
+
+class SocketSpec(Struct, frozen=True, kw_only=True):
+    """A function of a processor that can be called."""
+
+    name: str
+    task: Annotated[
+        str,
+        RecipeKey("Function to run.", "task", "the socket's name"),
+        CommandOption("Function to run (default: the name of the socket).", "-t --task"),
+    ] = ""
+    """The function, or method of the module's class; ignored by commands."""
+    schedule: Schedule | None = None
+    join: Annotated[
+        Join, RecipeKey("How values for several arguments are combined.", default="zip")
+    ] = Join()
+    queue: Annotated[QueueLimits, RecipeKey("Limits of the queue.")] = QueueLimits()
+    wait_all: Annotated[
+        bool,
+        RecipeKey("Run when all incoming plugs have delivered.", "all_plugs", name="wait"),
+        CommandOption(
+            "Run when all incoming plugs have delivered a value, or for each value.",
+            "--wait-all/--no-wait-all",
+        ),
+    ] = False
+    """The function gets the values as positional arguments."""
+    routes: Annotated[
+        dict[str, str],
+        RecipeKey("router: function of each route.", "named task"),
+        CommandOption(
+            "router: function that decides on a route; NAME= removes the route.",
+            "--route",
+            "NAME=FUNCTION",
+        ),
+    ] = {}
+    """The input is sent over each route whose function returns true."""
+    schemas: dict[str, str] = {}
+    """JSON Schemas by argument; the empty name is for the whole input."""
+    inline: Inline | None = None
+    """data: the object, if it is not in the module."""
+
+    def functions(self) -> tuple[str, ...]:
+        """Return the functions of the module that this socket needs."""
+        return tuple(name for name in (self.task, *self.routes.values()) if name)
+
+
+class PlugKind(StrEnum):
+    """The outcomes that a plug forwards."""
+
+    RESULT = "result"
+    ERROR = "error"
+    REJECT = "reject"  # input that a gate rejected
+
+
+class PlugSpec(Struct, frozen=True, kw_only=True):
+    """A connection from a socket to another, or to one of its arguments."""
+
+    source: Annotated[
+        str,
+        RecipeKey("Socket that sends, or NETWORK/SOCKET.", "end", name="from"),
+        CommandOption(names="-s --source"),
+    ]
+    target: Annotated[
+        str,
+        RecipeKey("Socket that receives, or NETWORK/SOCKET.", "end", name="to"),
+        CommandOption(names="-t --target"),
+    ]
+    kind: Annotated[PlugKind, RecipeKey("Outcome to forward.", name="on")] = PlugKind.RESULT
+    route: Annotated[str, RecipeKey("Route of a router.", "named"), CommandOption()] = ""
+    argument: Annotated[
+        str,
+        RecipeKey("Argument of the target that receives the value.", "argument"),
+        CommandOption("Parameter of the target that receives the value.", "-a --argument"),
+    ] = ""
+    gather: Annotated[
+        str,
+        RecipeKey("Collect all results of one call of this socket into a list.", "address"),
+        CommandOption(
+            "Collect all results of one call of this generator into a list.", metavar="SOCKET"
+        ),
+    ] = ""
+    """A generator; the list is in the order of its values."""
+    allow_cycle: Annotated[bool, RecipeKey("Allow the plug to close a cycle."), CommandOption()] = (
+        False
+    )
+    name: Annotated[
+        str,
+        RecipeKey("Name of the plug.", "plug_name", "derived from its ends"),
+        CommandOption("Name of the plug; if it changes, waiting messages move to the new queue."),
+    ] = ""
+    """If empty, `naming.plug_name` derives it."""
+    queue: Annotated[QueueLimits, RecipeKey("Limits of the queue.")] = QueueLimits()
+
+
+class ProcessorSpec(Struct, frozen=True, kw_only=True):
+    """Code with its settings, independent of hosts."""
+
+    name: str
+    source: Source
+    type: Annotated[ProcessorType, RecipeKey(TYPE_HELP)] = ProcessorType.TASK
+    network: Annotated[str, RecipeKey("Network to use as this processor.", "named")] = ""
+    open_sockets: Annotated[
+        dict[str, str], RecipeKey("network: own names for its open sockets.", "named address")
+    ] = {}
+    wiring: tuple[PlugSpec, ...] = ()
+    """network: the plugs of the recipe at this processor; those that carry messages end at copies."""
+    original: Original | None = None
+    canvas: str = ""
+    """pipeline, parallel, funnel, segment: the calls, in the syntax of `recipe.expression`."""
+    sockets: tuple[SocketSpec, ...] = ()
+    requirements: Annotated[
+        tuple[str, ...],
+        RecipeKey("Packages that the code needs.", "requirement"),
+        CommandOption(
+            "Package that the code needs (repeatable); replaces the list.", "--requirement"
+        ),
+    ] = ()
+    cpus: Annotated[
+        int,
+        RecipeKey(
+            "Concurrent calls over all hosts; auto: one per core of this machine.",
+            "concurrency",
+            name="concurrency",
+        ),
+        CommandOption("Concurrency: maximum number of calls at the same time."),
+    ] = 1
+    """With `scale` the initial concurrency."""
+    scale: Annotated[Scale | None, RecipeKey("Adapt the concurrency to the load.")] = None
+    idle_after: Annotated[
+        float,
+        RecipeKey("Time without calls after which its workers end.", default="never"),
+        CommandOption("End its workers after this time without calls, such as 10m; 0 for never."),
+    ] = 0.0
+    """The next message starts them again."""
+    timeout: Annotated[
+        float,
+        RecipeKey("Time limit of a call.", default="no limit"),
+        CommandOption("Time limit of a call, such as 30s; 0 for no limit."),
+    ] = 0.0
+    retry: Annotated[Retry, RecipeKey("Retries of failed calls.", default="0")] = Retry()
+    rate: Annotated[Rate | None, RecipeKey("Rate limit of calls.", default="no limit")] = None
+    env: Annotated[
+        dict[str, str | SecretReference],
+        RecipeKey("Environment variables of the code.", "variable"),
+        CommandOption(
+            "Environment variable of the code (repeatable); KEY= removes it.", metavar="KEY=VALUE"
+        ),
+    ] = {}
+    labels: Annotated[
+        dict[str, str], RecipeKey("Labels that an agent must have.", "some_text")
+    ] = {}
+    host: Annotated[str, RecipeKey("Run only on this agent.", "host"), CommandOption()] = ""
+    run_as: Annotated[
+        str, RecipeKey("User of the host that runs the code.", "user"), CommandOption()
+    ] = ""
+    """If empty, the user of the agent."""
+    container: Annotated[Container, RecipeKey("Run the code in a container of this image.")] = (
+        Container()
+    )
+    memory: Annotated[
+        int, RecipeKey("Memory limit of each executor.", "size", default="no limit")
+    ] = 0
+    resources: Annotated[
+        Reservation, RecipeKey("Memory and GPUs to reserve for each executor.", default="none")
+    ] = Reservation()
+    track: Annotated[Track, RecipeKey("Calls to record.")] = Track.ALL
+    enabled: Annotated[bool, RecipeKey("Deploy the processor.")] = True
+    description: Annotated[str, RecipeKey("Description of the processor."), CommandOption()] = ""
+    group: Annotated[
+        str, RecipeKey("Group that frames the processor in graphs.", "named"), CommandOption()
+    ] = ""
+    library: Annotated[
+        str, RecipeKey("Library entry that it was made from, as ENTRY/PROCESSOR@VERSION.")
+    ] = ""
+
+    def secrets(self) -> frozenset[str]:
+        """Return the names of the secrets that its environment variables and its container use."""
+        names = {item.secret for item in self.env.values() if isinstance(item, SecretReference)}
+        return frozenset(names | {self.container.credentials} - {""})
+
+
+class AgentSpec(Struct, frozen=True, kw_only=True):
+    """The settings of an agent in a recipe."""
+
+    name: str
+    hostname: Annotated[str, RecipeKey("Host of the agent.", "host", "its name")] = ""
+    cpus: Annotated[
+        int,
+        RecipeKey(
+            "Maximum number of concurrent calls on the agent.",
+            default="one per core",
+            name="slots",
+        ),
+    ] = 0
+    labels: Annotated[dict[str, str], RecipeKey("Labels of the agent.", "some_text")] = {}
+    ssh_user: Annotated[str, RecipeKey("User to log in as.", "host", name="user")] = ""
+    ssh_key: Annotated[str, RecipeKey("Private key file.", "some_text", name="key")] = ""
+    path: Annotated[str, RecipeKey("Installation folder on the host.", "some_text")] = ""
+    enabled: Annotated[bool, RecipeKey("Use the agent.")] = True
+
+
+class DeploymentSpec(Struct, frozen=True, kw_only=True):
+    """A placement pinned by the user; the scheduler makes the others."""
+
+    name: str
+    processor: Annotated[str, RecipeKey("Processor to run.", "named")]
+    agent: Annotated[str, RecipeKey("Agent to run on.", "host")] = ""
+    cpus: Annotated[int, RecipeKey("Concurrency on this agent.", least=1, name="concurrency")] = 1
+
+
+class NetworkSpec(Struct, frozen=True, kw_only=True):
+    """A recipe. All tuples are sorted by name (plugs by derived name), except comments."""
+
+    name: str
+    processors: tuple[ProcessorSpec, ...] = ()
+    plugs: tuple[PlugSpec, ...] = ()
+    agents: tuple[AgentSpec, ...] = ()
+    deployments: tuple[DeploymentSpec, ...] = ()
+    strategy: str = "BALANCED"
+    description: str = ""
+    comments: tuple[Comment, ...] = ()
+
+    def alone(self) -> NetworkSpec:
+        """Return the network with its settings, without the objects in it."""
+        return structs.replace(self, processors=(), plugs=(), agents=(), deployments=())
+
+
+class Record(Struct, frozen=True, kw_only=True):
+    """The fields of every recorded object."""
+
+    id: str
+    name: str
+    receipt: str
+    """Changes with every write; a write must contain the receipt that was read before."""
+    created_at: datetime
+    updated_at: datetime
+
+
+class Network(Record, frozen=True, kw_only=True):
+    """A named namespace."""
+
+    revision: int
+    """Increases with every change of the desired state of this network."""
+    strategy: str = "BALANCED"
+    recipe: str = ""
+    """The file that was applied, for display."""
+    description: str = ""
+    lock: Lock | None = None
+    """Set as in `Processor`."""
+
+
+class Processor(Record, frozen=True, kw_only=True):
+    """The record of a processor."""
+
+    network: str
+    spec: ProcessorSpec
+    generation: int
+    """Increases with changes that need new executors (source, requirements, env, container)."""
+    restarts: int
+    """Increases with every requested restart."""
+    requested_status: Desired
+    status: ProcessorStatus
+    error: str = ""
+    deployed_cpus: int = 0
+    """Sum of the concurrency of its deployments."""
+    running_cpus: int = 0
+    """Number of executors that are ready."""
+    closed: bool = False
+    """gate: closed by a user; messages wait in its queues."""
+    lock: Lock | None = None
+    """Its lock, or that of its network; only set in a `Topology`, and by `services.locks`."""
+
+    @property
+    def version(self) -> int:
+        """Increases whenever its executors must be replaced."""
+        return self.generation + self.restarts
+
+
+class Argument(Struct, frozen=True, kw_only=True):
+    """A parameter of a task."""
+
+    name: str
+    position: int
+    kind: str  # as in `inspect.Parameter.kind.name`
+    has_default: bool = False
+
+
+class Task(Struct, frozen=True, kw_only=True):
+    """The function of a socket, as found in its module."""
+
+    name: str
+    processor: str
+    module: str
+    arguments: tuple[Argument, ...] = ()
+    source: str = ""  # source code of the function
+    code: str = ""  # code that overrides the function
+
+
+class Socket(Record, frozen=True, kw_only=True):
+    """The record of a socket. `name` is `processor.socket`."""
+
+    network: str
+    processor: str
+    spec: SocketSpec
+    queue: str
+    """The broker queue of direct calls."""
+    timed_at: datetime
+    """Start of its schedule; the intervals of `every` begin here."""
+    task: Task | None = None
+
+
+class Plug(Record, frozen=True, kw_only=True):
+    """The record of a plug."""
+
+    network: str
+    spec: PlugSpec
+    queue: str
+
+
+class Topology(Struct, frozen=True, kw_only=True):
+    """A network with its objects, read in one transaction."""
+
+    network: Network
+    processors: tuple[Processor, ...]
+    sockets: tuple[Socket, ...]
+    plugs: tuple[Plug, ...]

@@ -1,0 +1,57 @@
+"""Paths over plugs to and from gathers."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from flowctl.model.networks.flow import PlugKind, PlugSpec
+from flowctl.model.networks.naming import plug_name
+
+
+def gathering(plugs: Sequence[PlugSpec]) -> frozenset[str]:
+    """Return the names of the result plugs that gather or lead to a gather.
+
+    >>> sorted(gathering([
+    ...     PlugSpec(source="a.x", target="b.x"),
+    ...     PlugSpec(source="b.x", target="c.x", gather="a.x"),
+    ...     PlugSpec(source="b.x", target="log.x"),
+    ... ]))
+    ['a.x-b.x', 'b.x-c.x']
+    """
+    results = [plug for plug in plugs if plug.kind is not PlugKind.ERROR]
+    found = {plug_name(plug) for plug in results if plug.gather}
+    before = -1
+    while len(found) != before:
+        before = len(found)
+        sources = {plug.source for plug in results if plug_name(plug) in found}
+        found |= {plug_name(plug) for plug in results if plug.target in sources}
+    return frozenset(found)
+
+
+def enclosing(plugs: Sequence[PlugSpec], socket: str) -> tuple[str, ...]:
+    """Return the scatters around a socket that no gather has ended yet, outermost first.
+
+    >>> enclosing([
+    ...     PlugSpec(source="a.many", target="b.many"),
+    ...     PlugSpec(source="b.many", target="c.one"),
+    ...     PlugSpec(source="c.one", target="d.list", gather="b.many"),
+    ...     PlugSpec(source="d.list", target="e.list", gather="a.many"),
+    ... ], "c.one")
+    ('a.many', 'b.many')
+    """
+    after = _below(plugs, socket)
+    gathered = {plug.gather for plug in plugs if plug.gather and plug.source in after}
+    below = {name: _below(plugs, name) for name in gathered - {socket}}
+    scatters = [name for name in sorted(below) if socket in below[name]]
+    return tuple(sorted(scatters, key=lambda name: sum(name in below[it] for it in scatters)))
+
+
+def _below(plugs: Sequence[PlugSpec], socket: str) -> set[str]:
+    """Return a socket and all sockets that its values can reach."""
+    found, waiting = {socket}, [socket]
+    while waiting:
+        here = waiting.pop()
+        new = {plug.target for plug in plugs if plug.source == here} - found
+        found |= new
+        waiting += new
+    return found

@@ -1,0 +1,67 @@
+"""Entries of the library: processors with the plugs between them, to insert into networks."""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+from msgspec import Struct
+
+from flowctl.model.networks.flow import NetworkSpec
+
+
+class LibraryEntry(Struct, frozen=True, kw_only=True):
+    """One version of an entry. Versions do not change."""
+
+    name: str
+    version: int
+    description: str
+    recipe: NetworkSpec
+    """The processors and plugs; the network has the name of the entry."""
+    created_by: str = "flowctl"
+    created_at: datetime | None = None
+    """None for entries that come with flowctl."""
+
+    @property
+    def address(self) -> str:
+        """Its name with the version."""
+        return f"{self.name}@{self.version}"
+
+
+class Origin(Struct, frozen=True):
+    """The processor of a library entry that a processor of a network was made from."""
+
+    entry: str
+    processor: str
+    version: int
+
+    def __str__(self) -> str:
+        """Return the value of the recipe key `library`."""
+        return f"{self.entry}/{self.processor}@{self.version}"
+
+
+class Outdated(Struct, frozen=True, kw_only=True):
+    """A processor for which the library has a newer version."""
+
+    address: str
+    """`network/processor`."""
+    origin: Origin
+    newest: int
+
+    @property
+    def sentence(self) -> str:
+        """The notice for users."""
+        made = f"{self.address} was made from {self.origin.entry}@{self.origin.version}"
+        return f"{made}, version {self.newest} exists: flowctl library update {self.address}"
+
+
+def origin(text: str) -> Origin | None:
+    """Read the recipe key `library`; None if a processor does not come from the library.
+
+    >>> origin("etl/parse@3")
+    Origin(entry='etl', processor='parse', version=3)
+    """
+    entry, slash, rest = text.partition("/")
+    processor, at, version = rest.partition("@")
+    if not (slash and at and version.isascii() and version.isdigit()):
+        return None
+    return Origin(entry, processor, int(version))

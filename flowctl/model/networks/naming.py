@@ -1,0 +1,156 @@
+"""Names of queues and plugs, derived only from the model, and the search for similar names.
+
+Names of networks, processors and sockets contain no dots, so these names can be parsed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from msgspec import structs
+
+from flowctl.model.networks.flow import Plug, PlugKind, PlugSpec
+
+LEADER_QUEUE = "flowctl.leader"
+"""An empty queue whose only consumer is the leading scheduler."""
+DEAD = ".dead"
+"""Suffix of a dead-letter queue."""
+TRASH = ".trash."
+"""The separator between the name of a queue and the number of its trash."""
+
+
+def socket_queue(network: str, processor: str, socket: str) -> str:
+    """Return the queue of direct calls of a socket.
+
+    >>> socket_queue("shop", "parse", "rows")
+    'shop.parse.rows'
+    """
+    return f"{network}.{processor}.{socket}"
+
+
+def plug_name(plug: PlugSpec) -> str:
+    """Return the name of a plug; if it has none, derive it.
+
+    >>> plug_name(PlugSpec(source="parse.rows", target="add.pair", argument="left"))
+    'parse.rows-add.pair.left'
+    >>> plug_name(PlugSpec(source="parse.rows", target="billing/price.total"))
+    'parse.rows-billing.price.total'
+    """
+    if plug.name:
+        return plug.name
+    kind = "" if plug.kind is PlugKind.RESULT else f"-{plug.kind}"
+    route = f"-{plug.route}" if plug.route else ""
+    argument = f".{plug.argument}" if plug.argument else ""
+    return f"{plug.source}{route}{kind}-{plug.target}{argument}".replace("/", ".")
+
+
+def leaves_network(plug: PlugSpec) -> bool:
+    """Return whether a plug leads into another network."""
+    return "/" in plug.target
+
+
+def links_networks(plug: PlugSpec) -> bool:
+    """Return whether a plug begins or ends in another network."""
+    return "/" in plug.source or "/" in plug.target
+
+
+def target_place(network: str, plug: PlugSpec) -> tuple[str, str]:
+    """Return the network and the name of the target of a plug.
+
+    >>> target_place("shop", PlugSpec(source="parse.rows", target="billing/price.total"))
+    ('billing', 'price.total')
+    >>> target_place("shop", PlugSpec(source="parse.rows", target="price.total"))
+    ('shop', 'price.total')
+    """
+    other, _, socket = plug.target.rpartition("/")
+    return other or network, socket
+
+
+def named_target(plug: PlugSpec) -> str:
+    """Return the target in the name of a plug: after a renaming of the target this is the former one.
+
+    >>> named_target(PlugSpec(source="parse.rows", target="cost.total", name="parse.rows-price.total"))
+    'price.total'
+    >>> named_target(PlugSpec(source="parse.rows", target="cost.total", name="fee"))
+    'cost.total'
+    >>> named_target(PlugSpec(source="a.b", target="bills/cost.total", name="a.b-billing.price.total"))
+    'billing/price.total'
+
+    The name may also contain a former name of the source (see `kept_name`):
+
+    >>> named_target(PlugSpec(source="read.rows", target="cost.total", name="parse.rows-price.total"))
+    'price.total'
+    """
+    _, _, socket = plug.source.partition(".")
+    start = f"{socket}-{plug.route}-" if plug.route else f"{socket}-"
+    _, dot, rest = plug.name.partition(".")
+    if not dot or "/" in plug.source or not rest.startswith(start):
+        return plug.target
+    names = rest.removeprefix(start).split(".")
+    return f"{names[0]}/{'.'.join(names[1:3])}" if leaves_network(plug) else ".".join(names[:2])
+
+
+def kept_name(plug: PlugSpec, renamed: PlugSpec, *, is_argument: bool = False) -> str:
+    """Return the explicit name of a plug after its ends were renamed; empty if it is the derived one.
+
+    Functions send by the name of the target, so the former target stays in it. The source follows, except if the
+    plug gathers, or the target waits for all its plugs: values that wait are matched by the name, and the names of
+    the latter are the arguments, in alphabetical order.
+
+    >>> kept_name(PlugSpec(source="a.x", target="b.x"), PlugSpec(source="a.x", target="c.x"))
+    'a.x-b.x'
+    >>> kept_name(PlugSpec(source="a.x", target="b.x"), PlugSpec(source="c.x", target="b.x"))
+    ''
+    """
+    name = plug_name(plug)
+    if name.startswith(f"{plug.source}-") and not (is_argument or plug.gather):
+        name = renamed.source + name.removeprefix(plug.source)
+    return "" if name == plug_name(structs.replace(renamed, name="")) else name
+
+
+def plug_queue(network: str, plug: PlugSpec) -> str:
+    """Return the queue of a plug; into another network it is that of the target.
+
+    >>> plug_queue("shop", PlugSpec(source="parse.rows", target="store.save"))
+    'shop.parse.rows-store.save'
+    >>> plug_queue("shop", PlugSpec(source="parse.rows", target="billing/price.total"))
+    'billing.price.total'
+    """
+    if leaves_network(plug):
+        return plug.target.replace("/", ".")
+    return f"{network}.{plug_name(plug)}"
+
+
+def with_queue(plugs: Iterable[Plug]) -> list[Plug]:
+    """Return the plugs that have a queue; those of a network into another one use that of the socket."""
+    return [plug for plug in plugs if plug.spec.target.replace("/", ".") != plug.queue]
+
+
+def dead_queue(socket_queue_name: str) -> str:
+    """Return the dead-letter queue of the socket with this queue."""
+    return socket_queue_name + DEAD
+
+
+def parked_queue(network: str) -> str:
+    """Return the queue for messages whose plug was removed while they waited.
+
+    >>> parked_queue("shop")
+    'shop.unroutable'
+    """
+    return f"{network}.unroutable"
+
+
+def is_trash(queue: str) -> bool:
+    """Return whether a queue is a trash queue.
+
+    >>> is_trash("shop.parse.rows.trash.1f0c"), is_trash("shop.parse.trash")
+    (True, False)
+    """
+    return TRASH in queue
+
+
+def nearest(word: str, known: Iterable[str]) -> str:
+    """Return the known word most similar to `word`; empty if none is similar."""
+    from difflib import get_close_matches
+
+    return next(iter(get_close_matches(word, list(known), 1)), "")

@@ -1,0 +1,1 @@
+"""Parts of long-running processes: logging, systemd, health endpoints, locks and wake-ups."""

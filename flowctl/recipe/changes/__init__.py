@@ -1,0 +1,1 @@
+"""Differences between two networks, and renames and copies of their parts."""

@@ -1,0 +1,134 @@
+"""Changes of a network in one line of text."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import msgspec
+
+from flowctl import decoding
+from flowctl.model.cluster.journal import Difference
+from flowctl.model.networks.locks import Lock
+from flowctl.model.synonyms import current_of
+from flowctl.recipe.changes.diff import Change, Changes
+from flowctl.text.formatting import one_line, plain
+
+SIGNS = {"add": "+", "update": "~", "remove": "-"}
+"""The sign of each action, in the order in which they are counted."""
+_FIRST = 3
+
+
+def described(changed: Sequence[Difference]) -> str:
+    """Return a short description of a change.
+
+    >>> described([Difference(kind="requested", name="parse", before="running", after="paused")])
+    'processor parse running > paused'
+    >>> described([Difference(kind="plug", name="a.b-c.d", after={})])
+    'plug a.b-c.d added'
+    """
+    shown = [text for change in changed if (text := difference_text(change))]
+    more = f" and {len(shown) - _FIRST} more" if len(shown) > _FIRST else ""
+    return "; ".join(shown[:_FIRST]) + more
+
+
+def difference_text(difference: Difference) -> str:
+    """Return one difference in a few words; empty if the object was added or removed with its processor."""
+    kind = {"requested": "processor", "serving": "agent"}.get(difference.kind, difference.kind)
+    if difference.formerly:
+        return f"processor {difference.formerly} renamed to {difference.name}"
+    if difference.kind in {"requested", "gate"} and None in (difference.before, difference.after):
+        return ""
+    if difference.kind == "lock":
+        return _lock(difference)
+    if difference.before is None:
+        return f"{kind} {difference.name} added"
+    if difference.after is None:
+        return f"{kind} {difference.name} removed"
+    values = (
+        msgspec.to_builtins(value, enc_hook=str) for value in (difference.before, difference.after)
+    )
+    return f"{kind} {difference.name} {_fields(kind, *values)}"
+
+
+def _lock(difference: Difference) -> str:
+    locked = difference.name.replace("/", " ")
+    value = difference.after or difference.before
+    lock = value if isinstance(value, Lock) else decoding.convert(value, Lock)
+    return f"{locked} {'' if difference.after else 'unlocked, was '}{lock.sentence}"
+
+
+def _fields(kind: str, before: Any, after: Any) -> str:
+    if not isinstance(before, dict) or not isinstance(after, dict):
+        return f"{before} > {after}"
+    return ", ".join(
+        _field(current_of(kind, name), before.get(name), after.get(name))
+        for name in _differing(before, after)
+    )
+
+
+def _differing(before: dict[str, Any], after: dict[str, Any]) -> list[str]:
+    return [name for name in {**before, **after} if before.get(name) != after.get(name)]
+
+
+def _field(name: str, before: Any, after: Any) -> str:
+    """Return the change of one field.
+
+    >>> _field("concurrency", 2, 4), _field("schedule", None, {"every": 600.0})
+    ('concurrency 2 > 4', 'schedule added')
+    >>> code = "def total(order): return order"
+    >>> _field("source", {"code": f"{code}[0]"}, {"code": f"{code}[1]"})
+    'source.code changed'
+    """
+    if name == "env":  # values may be secret
+        before, after = (sorted(value or {}) for value in (before, after))
+    if isinstance(before, dict) and isinstance(after, dict):
+        parts = _differing(before, after)
+        return ", ".join(
+            _field(f"{name}.{part}", before.get(part), after.get(part)) for part in parts
+        )
+    if isinstance(before, dict) or isinstance(after, dict):
+        return f"{name} {'removed' if isinstance(before, dict) else 'added'}"
+    old, new = _value(before), _value(after)
+    return f"{name} changed" if old == new else f"{name} {old} > {new}"
+
+
+def _value(value: Any) -> str:
+    if isinstance(value, list):
+        value = msgspec.json.encode(value).decode()
+    return one_line(plain(value), 24) if value not in (None, "") else "-"
+
+
+def summary(changes: Changes, *, applied: bool = False) -> str:
+    """Return the counts of a planned or applied change in one line."""
+    counted = [
+        item for item in changes.changes if item.kind != "network" or item.action == "update"
+    ]
+    counts = {action: sum(item.action == action for item in counted) for action in SIGNS}
+    restarts = sorted({_owner(item) for item in changes.changes if replaces_executors(item)})
+    words = ("added", "changed", "removed") if applied else ("to add", "to change", "to remove")
+    parts = [f"{counts[action]} {word}" for action, word in zip(SIGNS, words, strict=True)]
+    renamed = renamed_text(changes.names) if applied else f"{len(changes.names)} to rename"
+    parts = [
+        *(parts if counted or not changes.names else ()),
+        *([renamed] if changes.names else ()),
+    ]
+    return ", ".join(parts) + (f"; new executors for {', '.join(restarts)}" if restarts else "")
+
+
+def renamed_text(names: Mapping[str, str]) -> str:
+    """Return the new names of processors in words.
+
+    >>> renamed_text({"store": "depot"})
+    'store renamed to depot'
+    """
+    return ", ".join(f"{old} renamed to {new}" for old, new in names.items())
+
+
+def _owner(change: Change) -> str:
+    return change.name.partition(".")[0]
+
+
+def replaces_executors(change: Change) -> bool:
+    """Return whether a change of a processor needs new executors."""
+    return change.restarts and change.action == "update" and change.kind == "processor"

@@ -1,0 +1,358 @@
+"""Differences between networks: for plans, for the change log, and to undo and redo changes.
+
+A plan consists of `Changes`, in an order in which they can be carried out. Sockets are part of their
+processor, so a change of a socket appears twice: as a change of the socket, and in the field
+`sockets` of its processor. The change log stores each object once, as a `Difference`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any, Literal
+
+from msgspec import Struct, structs
+
+from flowctl import decoding
+from flowctl.errors import Conflict
+from flowctl.model.cluster.journal import DesiredState, Difference, new_names, reversed_differences
+from flowctl.model.networks.flow import (
+    AgentSpec,
+    DeploymentSpec,
+    NetworkSpec,
+    PlugSpec,
+    ProcessorSpec,
+    SocketSpec,
+    SourceKind,
+    Task,
+)
+from flowctl.model.networks.locks import Lock
+from flowctl.model.networks.naming import plug_name
+from flowctl.model.states import Desired
+
+Spec = NetworkSpec | ProcessorSpec | SocketSpec | PlugSpec | AgentSpec | DeploymentSpec
+Action = Literal["add", "update", "remove"]
+Kind = Literal["network", "processor", "socket", "plug", "agent", "deployment"]
+
+TYPES: dict[str, Any] = {
+    "network": NetworkSpec,
+    "agent": AgentSpec,
+    "processor": ProcessorSpec,
+    "socket": SocketSpec,
+    "plug": PlugSpec,
+    "deployment": DeploymentSpec,
+    "requested": Desired,
+    "gate": str,
+    "code": Task,
+    "lock": Lock,
+    "serving": Desired,
+}
+"""The type of each kind of object, in the order in which objects can be created."""
+_ORDER = {kind: place for place, kind in enumerate(TYPES)}
+_RESTARTING = frozenset({"source", "requirements", "env", "memory", "run_as", "container"})
+"""Fields of a processor that executors read only when they start."""
+
+_Key = tuple[str, str]
+"""The kind and the name of an object."""
+_Objects = Mapping[_Key, Any]
+
+
+class Change(Struct, frozen=True, kw_only=True):
+    """An object that is added, updated or removed."""
+
+    action: Action
+    kind: Kind
+    name: str
+    """`processor.socket` for a socket, the derived name for a plug."""
+    before: Spec | None = None
+    """None for `add`. A network has only its own fields, without the objects in it."""
+    after: Spec | None = None
+    """None for `remove`."""
+    fields: tuple[str, ...] = ()
+    """The fields that differ; empty for `add` and `remove`."""
+    restarts: bool = False
+    """Whether running executors must be replaced."""
+    edited: tuple[str, ...] = ()
+    """Code files of a processor that changed on its hosts since they were loaded."""
+
+
+class Changes(Struct, frozen=True, kw_only=True):
+    """All differences between two versions of a network."""
+
+    network: str
+    new: bool
+    """Whether the network does not exist yet."""
+    changes: tuple[Change, ...] = ()
+    names: dict[str, str] = {}
+    """New names of processors by their present ones; `changes` are those after the renaming."""
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether nothing differs."""
+        return not self.changes and not self.names
+
+    def summary(self) -> dict[str, int]:
+        """Count the changes by action; `restart` counts the processors with new executors."""
+        counts = {"add": 0, "update": 0, "remove": 0, "restart": 0}
+        for change in self.changes:
+            counts[change.action] += 1
+            counts["restart"] += change.restarts and change.kind == "processor"
+        return counts
+
+    def of(self, kind: Kind, action: Action | None = None) -> tuple[Change, ...]:
+        """Return the changes of one kind, and of one action if it is given."""
+        return tuple(c for c in self.changes if c.kind == kind and action in {None, c.action})
+
+
+def diff(old: NetworkSpec | None, new: NetworkSpec | None) -> Changes:
+    """Return the changes that turn `old` into `new`; None is a network that does not exist.
+
+    Objects are removed before those that they depend on, and added after them.
+    """
+    before, after = _objects(old), _objects(new)
+    removed = sorted(before.keys() - after.keys(), key=lambda key: (-_ORDER[key[0]], key[1]))
+    written = [key for key, spec in after.items() if before.get(key) != spec]
+    changes = tuple(_change(key, before, after) for key in (*removed, *_in_order(written)))
+    name = next(spec.name for spec in (new, old) if spec is not None)
+    return Changes(network=name, new=old is None, changes=changes)
+
+
+def diff_renamed(old: NetworkSpec, new: NetworkSpec, names: Mapping[str, str]) -> Changes:
+    """Return the changes between two versions of a network for the change log.
+
+    `names` are the new names of processors. Each of them has a change, even if an equal processor had its name.
+    """
+    changes = diff(old, new)
+    known = {change.name for change in changes.of("processor")}
+    same = tuple(
+        Change(action="update", kind="processor", name=spec.name, before=spec, after=spec)
+        for spec in new.processors
+        if spec.name in names.values() and spec.name not in known
+    )
+    return structs.replace(changes, changes=(*changes.changes, *same), names=dict(names))
+
+
+def with_edited(
+    changes: Changes, spec: NetworkSpec, edited: Mapping[str, tuple[str, ...]]
+) -> Changes:
+    """Add to the changes that lead to `spec` which code files of processors were edited."""
+    known = {change.name for change in changes.of("processor")}
+    others = (
+        processor
+        for processor in spec.processors
+        if processor.name in edited and processor.name not in known
+    )
+    added = [
+        Change(action="update", kind="processor", name=other.name, before=other, after=other)
+        for other in others
+    ]
+    found = tuple(
+        structs.replace(change, restarts=True, edited=edited[change.name])
+        if (change.kind, change.action) == ("processor", "update") and change.name in edited
+        else change
+        for change in (*changes.changes, *added)
+    )
+    return structs.replace(changes, changes=found)
+
+
+def differences(
+    changes: Changes | None, before: DesiredState | None = None, after: DesiredState | None = None
+) -> tuple[Difference, ...]:
+    """Return what the change log stores about changes.
+
+    `before` and `after` add the differences in what is no part of a recipe: requested status, gates,
+    replaced code and locks. Their networks are ignored.
+    """
+    found: dict[_Key, tuple[Any, Any]] = {
+        (change.kind, change.name): (_alone(change.before), _alone(change.after))
+        for change in (changes.changes if changes else ())
+    }
+    old, new = _settings(before), _settings(after)
+    found |= {key: (old.get(key), new.get(key)) for key in {**old, **new}}
+    names = changes.names.items() if changes else ()
+    formerly = {("processor", name): former for former, name in names}
+    return tuple(
+        Difference(
+            kind=key[0],
+            name=key[1],
+            before=found[key][0],
+            after=found[key][1],
+            formerly=formerly.get(key, ""),
+        )
+        for key in _in_order(found)
+        if found[key][0] != found[key][1] or key in formerly
+    )
+
+
+def revert(
+    present: DesiredState | None, changed: Iterable[Difference], *, again: bool = False
+) -> DesiredState | None:
+    """Return a network without changes that were made to it, or with them `again`.
+
+    None is a network that does not exist. All other objects stay as they are.
+
+    Raises:
+        Conflict: an object was changed later.
+    """
+    objects = {} if present is None else _objects(present.spec) | _settings(present)
+    before, changed, stale = dict(objects), tuple(changed), list[str]()
+    names = new_names(changed if again else reversed_differences(changed))
+    formerly = {new: old for old, new in names.items()}
+    for change in changed:
+        key = change.kind, change.name
+        was, became = (
+            None if value is None else decoding.convert(value, TYPES[change.kind])
+            for value in (change.before, change.after)
+        )
+        expected, target = (was, became) if again else (became, was)
+        if without_load(_alone(objects.pop(key, None))) != without_load(expected):
+            stale.append(" ".join(key))
+        if target is not None:
+            same = before.get((change.kind, formerly.get(change.name, change.name)))
+            objects[key] = _with_load_of(target, same, expected)
+    refuse_stale(stale)
+    found = _desired_state(objects)
+    if found is None or present is None:
+        return found
+    spec = structs.replace(found.spec, comments=present.spec.comments)
+    return structs.replace(found, spec=spec)
+
+
+def refuse_stale(names: list[str]) -> None:
+    """Raise `Conflict` if objects were changed later than the change that is undone."""
+    if names:
+        more = f" and {len(names) - 1} more" if len(names) > 1 else ""
+        raise Conflict(
+            f"{names[0]}{more} changed since then, and that would be lost",
+            remedy="undo the later change first: flowctl history",
+        )
+
+
+def _objects(spec: NetworkSpec | None) -> dict[_Key, Any]:
+    """Return the objects of a network; processors contain their sockets."""
+    if spec is None:
+        return {}
+    # Comments change nothing: they are stored with the next change.
+    found: dict[_Key, Any] = {("network", spec.name): structs.replace(spec.alone(), comments=())}
+    for processor in spec.processors:
+        found["processor", processor.name] = processor
+        for socket in processor.sockets:
+            found["socket", f"{processor.name}.{socket.name}"] = socket
+    found |= {("plug", plug_name(plug)): plug for plug in spec.plugs}
+    found |= {("agent", agent.name): agent for agent in spec.agents}
+    found |= {("deployment", deployment.name): deployment for deployment in spec.deployments}
+    return found
+
+
+def _settings(state: DesiredState | None) -> dict[_Key, Any]:
+    """Return what people can change of a network beside its recipe."""
+    if state is None:
+        return {}
+    found: dict[_Key, Any] = {
+        ("requested", name): status for name, status in state.requested.items()
+    }
+    found |= {("gate", name): word for name, word in state.gates.items()}
+    found |= {("code", f"{task.processor}.{task.name}"): task for task in state.code}
+    found |= {("lock", lock.key): lock for lock in state.locks}
+    return found
+
+
+def without_load(spec: Any) -> Any:
+    """Return a processor without the concurrency that follows the load, which no user decided on."""
+    is_scaled = isinstance(spec, ProcessorSpec) and spec.scale is not None
+    return structs.replace(spec, cpus=0) if is_scaled else spec
+
+
+def _with_load_of(spec: Any, present: Any, former: Any) -> Any:
+    """Return a processor with its present concurrency, if that follows the load within the same limits.
+
+    A change of the concurrency itself, from that of `former`, is kept.
+    """
+    if not isinstance(spec, ProcessorSpec) or not isinstance(present, ProcessorSpec):
+        return spec
+    is_same = spec.scale is not None and spec.scale == present.scale
+    is_chosen = former is not None and former.cpus != spec.cpus
+    return structs.replace(spec, cpus=present.cpus) if is_same and not is_chosen else spec
+
+
+def _alone(value: Any) -> Any:
+    """Return an object without those that have differences of their own."""
+    return structs.replace(value, sockets=()) if isinstance(value, ProcessorSpec) else value
+
+
+def _in_order(keys: Iterable[_Key]) -> list[_Key]:
+    return sorted(keys, key=lambda key: (_ORDER[key[0]], key[1]))
+
+
+def _change(key: _Key, before: _Objects, after: _Objects) -> Change:
+    old, new = before.get(key), after.get(key)
+    is_update = old is not None and new is not None
+    kind: Any = key[0]
+    return Change(
+        action="update" if is_update else "add" if old is None else "remove",
+        kind=kind,
+        name=key[1],
+        before=old,
+        after=new,
+        fields=_differing(old, new) if is_update else (),
+        restarts=_restarts(key, before, after),
+    )
+
+
+def _differing(old: Any, new: Any) -> tuple[str, ...]:
+    names = (
+        new.__struct_fields__
+    )  # `structs.fields` also evaluates all annotations, which takes milliseconds
+    return tuple(name for name in names if getattr(old, name) != getattr(new, name))
+
+
+def _restarts(key: _Key, before: _Objects, after: _Objects) -> bool:
+    """Return whether a change of a processor or socket needs new executors."""
+    owner = "processor", key[1].partition(".")[0]
+    if key[0] not in {"processor", "socket"} or owner not in before or owner not in after:
+        return False
+    tasks = _tasks(before[owner]) ^ _tasks(after[owner])
+    if key == owner:
+        old, new = before[owner], after[owner]
+        other_gpus = old.resources.gpu != new.resources.gpu
+        return bool(tasks or other_gpus or _RESTARTING.intersection(_differing(old, new)))
+    sockets = [objects[key] for objects in (before, after) if key in objects]
+    return any(tasks.intersection(socket.functions()) for socket in sockets)
+
+
+def _tasks(processor: ProcessorSpec) -> frozenset[str]:
+    """Return the functions that executors must load; a command has none."""
+    if processor.source.kind is SourceKind.COMMAND:
+        return frozenset()
+    return frozenset(name for socket in processor.sockets for name in socket.functions())
+
+
+def _desired_state(objects: _Objects) -> DesiredState | None:
+    """Return the network that consists of these objects."""
+    by_kind: dict[str, dict[str, Any]] = {kind: {} for kind in TYPES}
+    for kind, name in sorted(objects):
+        by_kind[kind][name] = objects[kind, name]
+    if not by_kind["network"]:
+        refuse_stale([" ".join(key) for key in objects][:1])
+        return None
+    sockets: dict[str, list[SocketSpec]] = {name: [] for name in by_kind["processor"]}
+    for name, socket in by_kind["socket"].items():
+        sockets.setdefault(name.partition(".")[0], []).append(socket)
+    (network,) = by_kind["network"].values()
+    spec = structs.replace(
+        network,
+        processors=tuple(
+            structs.replace(processor, sockets=tuple(sockets[name]))
+            for name, processor in by_kind["processor"].items()
+        ),
+        plugs=tuple(by_kind["plug"].values()),
+        agents=tuple(by_kind["agent"].values()),
+        deployments=tuple(by_kind["deployment"].values()),
+    )
+    gates = {name: word for name, word in by_kind["gate"].items() if name in by_kind["processor"]}
+    return DesiredState(
+        spec=spec,
+        requested=by_kind["requested"],
+        gates=gates,
+        code=tuple(by_kind["code"].values()),
+        locks=tuple(by_kind["lock"].values()),
+    )

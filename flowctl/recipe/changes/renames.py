@@ -1,0 +1,78 @@
+"""Renamed plugs, whose messages move to the queue of the new name."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+
+from msgspec import structs
+
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec
+from flowctl.model.networks.naming import leaves_network, plug_name
+from flowctl.recipe.changes.diff import Action, Changes
+
+
+def renames(changes: Changes, target: NetworkSpec) -> dict[str, str]:
+    """Return the new name of each plug that only changes its name or its argument, by old name.
+
+    Plugs that gather, or whose target waits for all plugs, are left out: values are matched by the name
+    of the plug, so those from before and after the change would never meet. Plugs into other networks have no
+    queue.
+    """
+    meeting = {
+        f"{processor.name}.{socket.name}"
+        for processor in target.processors
+        for socket in processor.sockets
+        if socket.wait_all
+    }
+    return {
+        plug_name(old): plug_name(new)
+        for old, new in _replaced(changes)
+        if not old.gather and old.target not in meeting and not leaves_network(old)
+    }
+
+
+def with_new_argument(changes: Changes) -> list[tuple[PlugSpec, PlugSpec]]:
+    """Return the plugs that fill another argument of the same socket, before and after the changes."""
+    updated = [
+        (change.before, change.after)
+        for change in changes.of("plug", "update")
+        if isinstance(change.before, PlugSpec) and isinstance(change.after, PlugSpec)
+    ]
+    return [
+        (old, new)
+        for old, new in (*_replaced(changes), *updated)
+        if old.target == new.target
+        and old.argument
+        and new.argument
+        and old.argument != new.argument
+    ]
+
+
+def _replaced(changes: Changes) -> list[tuple[PlugSpec, PlugSpec]]:
+    """Return each removed plug with an added one that differs only in its name, or else also in its argument."""
+    removed, added = _specs(changes, "remove"), _specs(changes, "add")
+    pairs = []
+    for nature in (_unnamed, _without_argument):
+        free = defaultdict[PlugSpec, list[PlugSpec]](list)
+        for new in added:
+            free[nature(new)].append(new)
+        found = [(old, free[nature(old)].pop(0)) for old in removed if free[nature(old)]]
+        matched = {old for old, _ in found}
+        removed = [old for old in removed if old not in matched]
+        added = [new for rest in free.values() for new in rest]
+        pairs += found
+    return pairs
+
+
+def _unnamed(plug: PlugSpec) -> PlugSpec:
+    return structs.replace(plug, name="")
+
+
+def _without_argument(plug: PlugSpec) -> PlugSpec:
+    """Return a plug that only shows whether it fills an argument."""
+    return structs.replace(plug, name="", argument="*" if plug.argument else "")
+
+
+def _specs(changes: Changes, action: Action) -> list[PlugSpec]:
+    specs = (change.before or change.after for change in changes.of("plug", action))
+    return [spec for spec in specs if isinstance(spec, PlugSpec)]

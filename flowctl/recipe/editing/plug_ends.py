@@ -1,0 +1,83 @@
+"""The sockets that new plugs of a network can connect, with those of the networks that it uses as processors. Pure."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from msgspec import structs
+
+from flowctl.model.networks.embedding import owner
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec, SocketSpec
+from flowctl.recipe.load.embedding import Networks, carriers, parts_of
+from flowctl.recipe.load.nodes import check_ends
+from flowctl.recipe.syntax.diagnostics import Notes
+
+
+class PlugEnd(NamedTuple):
+    """A socket, and the processor that has it."""
+
+    processor: ProcessorSpec
+    socket: SocketSpec
+
+
+class PlugEnds:
+    """The sockets of a network, by the names that its plugs use."""
+
+    def __init__(self, spec: NetworkSpec, networks: Networks = lambda _name: None) -> None:
+        self._parts = parts_of(spec, networks, Notes())
+        parts = self._parts.values()
+        names = {name: socket for part in parts for name, socket in part.name_sockets().items()}
+        copies = [copy for part in parts for copy in part.processors({})]
+        self._processors = {item.name: item for item in (*spec.processors, *copies)}
+        own = {
+            f"{processor.name}.{socket.name}": PlugEnd(processor, socket)
+            for processor in self._processors.values()
+            for socket in processor.sockets
+        }
+        inside = {copy.name for copy in copies}
+        self.sockets = {name: end for name, end in own.items() if owner(name) not in inside}
+        self.sockets |= {name: own[socket] for name, socket in names.items() if socket in own}
+        self.plugs = [wire for plug in spec.plugs for wire in self._carriers(plug, Notes())]
+        """The plugs that carry the messages, also those within the networks that it uses."""
+        self.plugs += [plug for part in parts for plug in part.plugs()]
+
+    def of(self, name: str) -> list[str]:
+        """Return the sockets of a processor, or the one with this name."""
+        return [socket for socket in self.sockets if name in (owner(socket), socket)]
+
+    def entries(self, user: str) -> dict[str, str]:
+        """Return the copied sockets by which values enter the network of a processor, by their names for plugs."""
+        part = self._parts.get(user)
+        return part.entries() if part else {}
+
+    def _carriers(self, plug: PlugSpec, notes: Notes) -> list[PlugSpec]:
+        return carriers("plug", plug, self._parts, notes)
+
+    def carriers(self, plug: PlugSpec) -> list[PlugSpec]:
+        """Return the plugs that would carry the messages of a new one; none if it is not allowed."""
+        notes = Notes()
+        found = self._carriers(plug, notes)
+        for wire in found:
+            check_ends("plug", wire, self._processors, notes)
+        return [] if notes.problems else found
+
+    def with_names(self, spec: NetworkSpec, plug: PlugSpec) -> NetworkSpec:
+        """Return the network with the names of open sockets that a new plug needs."""
+        processors = []
+        for processor in spec.processors:
+            part = self._parts.get(processor.name)
+            words = [
+                end.partition(".")[2]
+                for end in (plug.source, plug.target)
+                if part and owner(end) == processor.name
+            ]
+            chosen = {
+                word: part.user.open_sockets[word]
+                for word in words
+                if part and part.user.open_sockets[word].partition(".")[2] != word
+            }
+            names = processor.open_sockets | chosen
+            processors.append(
+                structs.replace(processor, open_sockets=names) if chosen else processor
+            )
+        return structs.replace(spec, processors=tuple(processors))

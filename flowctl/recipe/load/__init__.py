@@ -1,0 +1,1 @@
+"""Conversion between the text of a recipe and a checked network."""

@@ -1,0 +1,256 @@
+"""Construct specs from the values that `read` returns, with defaults that depend on other values.
+
+`Built` contains the paths of plugs for error messages, because most plugs have no name.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from msgspec import structs
+
+from flowctl.model.networks.flow import (
+    AgentSpec,
+    DeploymentSpec,
+    NetworkSpec,
+    PlugSpec,
+    ProcessorSpec,
+    SocketSpec,
+    Source,
+    SourceKind,
+)
+from flowctl.model.networks.limits import Scale
+from flowctl.model.networks.naming import plug_name
+from flowctl.model.networks.nodes import SOURCELESS, ProcessorType
+from flowctl.model.networks.schedule import Schedule
+from flowctl.recipe.load import canvases
+from flowctl.recipe.load.nodes import inline, needs_task, no_source, schemas
+from flowctl.recipe.syntax import requirements
+from flowctl.recipe.syntax.diagnostics import Notes
+from flowctl.recipe.syntax.scalars import AUTO
+from flowctl.recipe.syntax.struct_keys import construct, keys
+
+Values = Mapping[str, Any]
+TIMES = ("cron", "every", "at")
+"""The keys that give a socket a schedule."""
+
+
+@dataclass(frozen=True, slots=True)
+class Built:
+    """A network in the order of its recipe, and the paths of its plugs."""
+
+    spec: NetworkSpec
+    plug_paths: tuple[str, ...]
+    """One for each plug of `spec`."""
+
+
+def build(recipe: Values, folder: str, notes: Notes, *, auto_cpus: int = 1) -> Built:
+    """Return the network of a recipe.
+
+    Relative folders are resolved from `folder`, and `concurrency: auto` means `auto_cpus`.
+    """
+    agents = _agents(recipe, notes)
+    deployments = _deployments(recipe.get("deployments", {}), agents, notes)
+    pinned = Counter[str]()
+    for deployment in deployments:
+        pinned[deployment.processor] += deployment.cpus
+    plugs = [(i, plug) for i, plug in enumerate(recipe.get("plugs", ())) if _is_whole(plug)]
+    processors = tuple(
+        _processor(
+            name, _with_user(values, recipe), _cpus(values, pinned[name], auto_cpus), folder, notes
+        )
+        for name, values in recipe.get("processors", {}).items()
+    )
+    spec = NetworkSpec(
+        name=recipe.get("network", ""),
+        strategy=recipe.get("strategy", "balanced").upper(),
+        description=recipe.get("description", ""),
+        processors=processors,
+        plugs=tuple(
+            canvases.leaving(processors, plug_within(recipe.get("network", ""), plug))
+            for _, plug in plugs
+        ),
+        agents=agents,
+        deployments=deployments,
+    )
+    return Built(spec=spec, plug_paths=tuple(f"plugs[{index}]" for index, _ in plugs))
+
+
+def in_order(spec: NetworkSpec) -> NetworkSpec:
+    """Return a network with its objects sorted by name, as the model requires."""
+    return structs.replace(
+        spec,
+        processors=tuple(sorted(spec.processors, key=_by_name)),
+        plugs=tuple(sorted(spec.plugs, key=plug_name)),
+        agents=tuple(sorted(spec.agents, key=_by_name)),
+        deployments=tuple(sorted(spec.deployments, key=_by_name)),
+    )
+
+
+def default_module(processor: str) -> str:
+    """Return the default module name of code in a recipe."""
+    return processor.replace("-", "_")
+
+
+def default_task(socket: str) -> str:
+    """Return the default function of a socket."""
+    return socket.replace("-", "_")
+
+
+def default_cpus(scale: Scale | None, pinned: int = 0) -> int:
+    """Return the concurrency of a processor that does not declare it."""
+    wanted = max(1, pinned)
+    return min(max(wanted, scale.min), scale.max) if scale else wanted
+
+
+def _by_name(spec: ProcessorSpec | SocketSpec | AgentSpec | DeploymentSpec) -> str:
+    return spec.name
+
+
+def _with_user(values: Values, recipe: Values) -> Values:
+    """Return the values of a processor with `run_as` of its recipe, if it has code outside of a container."""
+    has_code = "source" in values and "container" not in values and "run_as" in recipe
+    return {"run_as": recipe["run_as"], **values} if has_code else values
+
+
+def plug_within(network: str, values: Values) -> PlugSpec:
+    """Return a plug; an end in the same network is written without it."""
+    ends = {key: values[key].removeprefix(f"{network}/") for key in ("from", "to")}
+    return construct(PlugSpec, {**values, **ends})
+
+
+def _is_whole(plug: Values | None) -> bool:
+    return plug is not None and {"from", "to"} <= plug.keys()
+
+
+def _cpus(values: Values, pinned: int, auto_cpus: int) -> int:
+    """Return the concurrency of a processor; `auto` stays within the bounds of `scale`."""
+    scale = Scale(**values["scale"]) if "scale" in values else None
+    cpus = values.get("concurrency", default_cpus(scale, pinned))
+    return default_cpus(scale, max(auto_cpus, pinned)) if cpus == AUTO else int(cpus)
+
+
+def _processor(name: str, values: Values, cpus: int, folder: str, notes: Notes) -> ProcessorSpec:
+    if "network" in values or "open_sockets" in values:
+        return _embedded(name, values, notes)
+    type_ = ProcessorType(values.get("type", "task"))
+    bare = ProcessorSpec(name=name, source=_source(name, type_, values, folder, notes), type=type_)
+    sockets = [
+        _socket(bare, socket, entry, notes)
+        for socket, entry in canvases.entries(type_, values).items()
+    ]
+    # For a git source they start in its checkout, which only the build knows.
+    start = "" if bare.source.kind is SourceKind.GIT else folder
+    lines = filter(None, values.get("requirements", ()))
+    return construct(
+        ProcessorSpec,
+        values,
+        name=name,
+        requirements=tuple(requirements.starting_in(start, line) for line in lines),
+        source=bare.source,
+        cpus=cpus,
+        canvas=canvases.expression_of(name, type_, values, notes),
+        sockets=tuple(sorted(sockets, key=_by_name)),
+    )
+
+
+def _embedded(name: str, values: Values, notes: Notes) -> ProcessorSpec:
+    """Return a processor that stands for a network, which has its own settings."""
+    path, allowed = f"processors.{name}", KEYS_OF_EMBEDDED
+    if "network" not in values and not notes.has(f"{path}.network"):
+        notes.add(path, '"network" is missing', "`open_sockets` names sockets of that network")
+    for key in values.keys() - allowed:
+        message = f'"{key}" cannot be combined with "network"'
+        notes.add(f"{path}.{key}", message, "write it in the recipe of that network")
+    given = {key: value for key, value in values.items() if key in allowed}
+    return construct(ProcessorSpec, given, name=name, source=no_source(name), cpus=0)
+
+
+KEYS_OF_EMBEDDED = frozenset({"network", "open_sockets", "enabled", "description", "group"})
+"""The keys of a processor that stands for a network."""
+
+
+def _source(
+    processor: str, type_: ProcessorType, values: Values, folder: str, notes: Notes
+) -> Source:
+    path = f"processors.{processor}"
+    if "source" not in values and type_ in SOURCELESS:
+        return no_source(processor)
+    if not ("source" in values or notes.has(f"{path}.source") or notes.has(f"{path}.type")):
+        notes.add(path, '"source" is missing', "source of the code")
+    found = dict(values.get("source", {}))
+    kind = next((kind for kind in _KINDS if kind.value in found), SourceKind.PATH)
+    if kind is SourceKind.CODE:
+        found.setdefault("module", default_module(processor))
+    if kind is SourceKind.COMMAND:
+        found["command"] = tuple(word for word in found["command"] if word is not None)
+    if kind is SourceKind.GIT:
+        found["url"] = found.pop("git")
+    elif "path" in found:
+        found["path"] = posixpath.normpath(posixpath.join(folder, found["path"]))
+    return Source(kind=kind, **found)
+
+
+_KINDS = (SourceKind.GIT, SourceKind.CODE, SourceKind.COMMAND, SourceKind.PATH)
+
+
+def _socket(processor: ProcessorSpec, name: str, values: Values, notes: Notes) -> SocketSpec:
+    spec = construct(
+        SocketSpec,
+        values,
+        name=name,
+        schedule=_schedule(f"processors.{processor.name}.sockets.{name}", values, notes),
+        schemas=schemas(values),
+        inline=inline(values),
+    )
+    if not spec.task and needs_task(processor, spec):
+        return structs.replace(spec, task=default_task(name))
+    return spec
+
+
+def _schedule(path: str, values: Values, notes: Notes) -> Schedule | None:
+    if any(key in values for key in TIMES):
+        return construct(Schedule, values)
+    is_bad = any(notes.has(f"{path}.{key}") for key in TIMES)
+    for key in keys(Schedule):
+        if key.name in values and not is_bad:
+            message = f'"{key.name}" requires a schedule'
+            notes.add(f"{path}.{key.name}", message, "add one of cron, every, at")
+    return None
+
+
+def _agents(recipe: Values, notes: Notes) -> tuple[AgentSpec, ...]:
+    agents, nodes = recipe.get("agents", {}), recipe.get("nodes", {})
+    for name in agents.keys() & nodes.keys():
+        notes.add(f"nodes.{name}", "is also under `agents`", "`nodes` is a synonym: remove one")
+    return tuple(
+        construct(AgentSpec, {**values, **values.get("ssh", {})}, name=name)
+        for name, values in {**nodes, **agents}.items()
+    )
+
+
+def _deployments(
+    entries: Mapping[str, Values], agents: Sequence[AgentSpec], notes: Notes
+) -> tuple[DeploymentSpec, ...]:
+    hosts = {agent.hostname: agent.name for agent in agents if agent.hostname}
+    return tuple(
+        construct(
+            DeploymentSpec,
+            {"processor": "", **values},
+            name=name,
+            agent=_agent_of(f"deployments.{name}", values, hosts, notes),
+        )
+        for name, values in entries.items()
+    )
+
+
+def _agent_of(path: str, values: Values, hosts: Mapping[str, str], notes: Notes) -> str:
+    agent, host = values.get("agent", ""), values.get("hostname", "")
+    if bool(agent) == bool(host):
+        message = "has both agent and hostname" if agent else "has no agent"
+        notes.add(path, message, "write one of agent, hostname")
+    return agent or hosts.get(host, host)

@@ -1,0 +1,108 @@
+"""Checks of a network that involve several keys. All problems are reported at once.
+
+The checks use specs, so that they also apply to networks that do not come from a recipe. Places are given
+by path: `processors.parse.concurrency`, `plugs[3].to`.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+
+from flowctl.model.networks.container import Container
+from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SourceKind
+from flowctl.recipe.load.nodes import check_nodes, needs_task
+from flowctl.recipe.load.schedules import check_schedule
+from flowctl.recipe.load.tasks import Read, check_tasks
+from flowctl.recipe.load.wiring import check_wiring
+from flowctl.recipe.syntax import requirements
+from flowctl.recipe.syntax.diagnostics import Notes
+from flowctl.recipe.syntax.scalars import is_identifier
+
+
+def check(
+    spec: NetworkSpec, notes: Notes, *, plug_paths: Sequence[str] = (), read: Read | None = None
+) -> None:
+    """Add the problems of a network to `notes`.
+
+    `plug_paths` are the paths of its plugs; `read` returns the text of files of `path` sources.
+    """
+    paths = plug_paths or [f"plugs[{index}]" for index in range(len(spec.plugs))]
+    placed = list(zip(paths, spec.plugs, strict=True))
+    for processor in spec.processors:
+        _check_processor(processor, notes)
+    check_wiring(spec, placed, notes)
+    check_nodes(spec.processors, placed, notes)
+    check_tasks(spec, placed, notes, read)
+    _check_deployments(spec, notes)
+
+
+def _check_processor(processor: ProcessorSpec, notes: Notes) -> None:
+    path = f"processors.{processor.name}"
+    source = processor.source
+    if source.kind is SourceKind.COMMAND and not (source.command and source.command[0].strip()):
+        notes.add(f"{path}.source.command", "the command is empty")
+    for problem in requirements.problems(processor.requirements, source.kind):
+        notes.add(f"{path}.requirements", problem)
+    _check_scale(path, processor, notes)
+    _check_retry(path, processor, notes)
+    _check_container(path, processor, notes)
+    is_code = not notes.has(f"{path}.source")
+    for socket in processor.sockets:
+        inner = f"{path}.sockets.{socket.name}"
+        if is_code and needs_task(processor, socket) and not is_identifier(socket.task):
+            message = f'"{socket.task}" cannot be the name of a function'
+            notes.add(f"{inner}.task", message, "write the key `task`")
+        if socket.schedule:
+            check_schedule(inner, socket.schedule, notes)
+
+
+def _check_scale(path: str, processor: ProcessorSpec, notes: Notes) -> None:
+    scale, cpus = processor.scale, processor.cpus
+    if not scale or notes.has(f"{path}.scale"):
+        return
+    if scale.min > scale.max:
+        notes.add(f"{path}.scale", f"min {scale.min} is above max {scale.max}")
+    elif not scale.min <= cpus <= scale.max:
+        message = f"{cpus} is outside the range of `scale`, {scale.min} to {scale.max}"
+        notes.add(f"{path}.concurrency", message)
+
+
+def _check_retry(path: str, processor: ProcessorSpec, notes: Notes) -> None:
+    retry = processor.retry
+    if retry.backoff > retry.cap and not notes.has(f"{path}.retry"):
+        notes.add(f"{path}.retry", f"backoff {retry.backoff:g}s is above cap {retry.cap:g}s")
+
+
+def _check_container(path: str, processor: ProcessorSpec, notes: Notes) -> None:
+    """Report a container without an image, and settings that only code outside of a container can have."""
+    container = processor.container
+    if container == Container() or notes.has(f"{path}.container"):
+        return
+    if not container.image:
+        notes.add(f"{path}.container", '"image" is missing', "name the image to run")
+    if processor.run_as:
+        message = "the user of a container is declared in `container`"
+        notes.add(f"{path}.run_as", message, "write container: {image: ..., user: ...}")
+
+
+def _check_deployments(spec: NetworkSpec, notes: Notes) -> None:
+    known = {processor.name: processor for processor in spec.processors}
+    pinned = Counter[str]()
+    for deployment in spec.deployments:
+        path = f"deployments.{deployment.name}"
+        pinned[deployment.processor] += deployment.cpus
+        processor = known.get(deployment.processor)
+        if not processor:
+            message = f'there is no processor "{deployment.processor}"'
+            notes.add(f"{path}.processor", message, notes.hint(deployment.processor, known))
+        elif processor.host and processor.host != deployment.agent:
+            notes.add(f"{path}.agent", f"{processor.name} may run on {processor.host} only")
+    for name, cpus in pinned.items():
+        if name in known and cpus > _most_cpus(known[name]):
+            message = f"is {_most_cpus(known[name])}, but its deployments need {cpus}"
+            notes.add(f"processors.{name}.concurrency", message)
+
+
+def _most_cpus(processor: ProcessorSpec) -> int:
+    return max(processor.cpus, processor.scale.max if processor.scale else 0)

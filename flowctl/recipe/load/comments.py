@@ -1,0 +1,103 @@
+"""Comments in recipes that flowctl writes."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterator
+
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.model.networks.naming import plug_name
+from flowctl.recipe.load.parse import compose
+from flowctl.recipe.syntax.diagnostics import Notes
+from flowctl.recipe.syntax.document import Listing, MappingNode, Node
+from flowctl.text.formatting import printable
+
+END = "end"
+"""The path of comments after all keys."""
+_BLOCKS = (":", "|", "|-", "|+")
+"""How a line ends whose value begins in the next line; a comment can follow."""
+
+
+class Comments:
+    """Comments by the path of the key or item that they explain."""
+
+    def __init__(self) -> None:
+        self._above = defaultdict[str, list[str]](list)
+        self._beside = defaultdict[str, list[str]](list)
+
+    @classmethod
+    def of(cls, spec: NetworkSpec) -> Comments:
+        """Return the comments of a network, without those of objects that it no longer has."""
+        found = cls()
+        names = {f"plugs[{plug_name(plug)}]": n for n, plug in enumerate(spec.plugs)}
+        processors = {processor.name for processor in spec.processors}
+        for comment in spec.comments:
+            path = comment.path
+            if path.startswith("plugs["):
+                path = f"plugs[{names[path]}]" if path in names else ""
+            elif path.startswith("processors."):
+                path = path if path.split(".")[1] in processors else ""
+            if path:
+                (found.beside if comment.beside else found.above)(path, comment.text)
+        return found
+
+    def above(self, path: str, text: str) -> None:
+        """Add a line above a key or item."""
+        self._above[path].append(_line(text))
+
+    def beside(self, path: str, text: str) -> None:
+        """Add a comment at the end of the line of a key or item."""
+        self._beside[path].append(_line(text))
+
+    def insert(self, recipe: str) -> str:
+        """Return the text of a recipe with the comments.
+
+        The comment of a key that the recipe omits moves to the object that it belongs to.
+        """
+        lines = recipe.splitlines()
+        places = {**dict(places_in(compose(recipe, Notes()))), END: len(lines) + 1}
+        starts = set(places.values())
+        above, beside = _by_line(self._above, places), _by_line(self._beside, places)
+        found: list[str] = []
+        for number, line in enumerate(lines, 1):
+            indent = line[: len(line) - len(line.lstrip())]
+            found += [f"{indent}# {text}".rstrip() for text in above[number]]
+            following = "".join(lines[number : number + 1])
+            is_text = number + 1 not in starts and not line.endswith(_BLOCKS)
+            if line.endswith(",") or (following and is_text):  # the value continues there
+                found += [f"{indent}# {text}" for text in beside[number]]
+                found.append(line)
+            else:
+                found.append(
+                    "  # ".join([line, *(["; ".join(beside[number])] * bool(beside[number]))])
+                )
+        found += [f"# {text}".rstrip() for text in above[places[END]]]
+        return "".join(f"{line}\n" for line in found)
+
+
+def _line(text: str) -> str:
+    """Return a text as one line, so that it cannot end the comment."""
+    return printable(re.sub(r"\s*[\n\r]\s*", " ", text))
+
+
+def places_in(node: Node, path: str = "") -> Iterator[tuple[str, int]]:
+    """Yield the path and the line of each key and item."""
+    if isinstance(node, MappingNode):
+        for entry in node.entries:
+            inner = f"{path}.{entry.key}" if path else entry.key
+            yield inner, entry.place.line
+            yield from places_in(entry.value, inner)
+    elif isinstance(node, Listing):
+        for index, item in enumerate(node.items):
+            yield f"{path}[{index}]", item.place.line
+            yield from places_in(item, f"{path}[{index}]")
+
+
+def _by_line(comments: dict[str, list[str]], places: dict[str, int]) -> dict[int, list[str]]:
+    found = defaultdict[int, list[str]](list)
+    for path, texts in comments.items():
+        while path and path not in places:
+            path = path[: max(path.rfind("."), path.rfind("["), 0)]
+        found[places.get(path, 1)] += texts
+    return found

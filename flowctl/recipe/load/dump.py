@@ -1,0 +1,270 @@
+"""Write networks as recipes, in a fixed order and without default values.
+
+`parse(dump(spec)) == spec` for every spec that `parse` can return. The keys are in the order of `schema`.
+Short mappings and lists are written in one line.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any
+
+import yaml
+from msgspec import Struct, structs
+
+from flowctl.model.networks.container import Container
+from flowctl.model.networks.flow import (
+    AgentSpec,
+    Join,
+    NetworkSpec,
+    PlugKind,
+    PlugSpec,
+    ProcessorSpec,
+    SocketSpec,
+    SourceKind,
+)
+from flowctl.model.networks.limits import Rate, RateScope, Retry, Scale
+from flowctl.model.networks.naming import plug_name
+from flowctl.model.networks.nodes import Inline, InlineKind
+from flowctl.recipe.load import canvases
+from flowctl.recipe.load.build import default_cpus, default_module
+from flowctl.recipe.load.comments import Comments
+from flowctl.recipe.load.nodes import is_without_code
+from flowctl.recipe.load.parse import compose
+from flowctl.recipe.load.read import plain_value
+from flowctl.recipe.syntax.diagnostics import Notes
+from flowctl.recipe.syntax.document import FLOAT, INTEGER
+from flowctl.recipe.syntax.kinds import Key
+from flowctl.recipe.syntax.schema import AGENT, PROCESSOR, SOCKET_KEYS
+from flowctl.recipe.syntax.struct_keys import written
+from flowctl.recipe.syntax.units import rate_text
+from flowctl.recipe.syntax.yaml_errors import blank_after_colon, blank_in_key
+
+_WIDTH = 100
+_BASE: Any = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
+_TEXT_TAG = "tag:yaml.org,2002:str"
+
+
+def dump(spec: NetworkSpec) -> str:
+    """Return the recipe of a network, with its comments."""
+    values = recipe_values(spec)
+    head = {key: values.pop(key) for key in _HEAD if key in values}
+    text = "\n".join([text_of(head), *(text_of({key: part}) for key, part in values.items())])
+    return Comments.of(spec).insert(text) if spec.comments else text
+
+
+_HEAD = ("version", "network", "strategy", "description")
+
+
+def recipe_values(spec: NetworkSpec) -> dict[str, Any]:
+    """Return the recipe of a network as plain values."""
+    pinned = Counter[str]()
+    for deployment in spec.deployments:
+        pinned[deployment.processor] += deployment.cpus
+    return {
+        "version": 1,
+        "network": spec.name,
+        **_unless({"strategy": spec.strategy.lower()}, {"strategy": "balanced"}),
+        **_filled("description", spec.description),
+        **_filled("processors", {p.name: _processor(p, pinned[p.name]) for p in spec.processors}),
+        **_filled("plugs", [_plug(plug) for plug in spec.plugs]),
+        **_filled("agents", {agent.name: _agent(agent) for agent in spec.agents}),
+        **_filled("deployments", {d.name: _record(d) for d in spec.deployments}),
+    }
+
+
+def document(text: str) -> Any:
+    """Return the values of a recipe that `dump` wrote, for JSON output."""
+    # YAML's own loader reads the key `on` as true, and 1e+16 as text.
+    return plain_value(compose(text, Notes()))
+
+
+def text_of(values: Mapping[str, Any] | Sequence[Any]) -> str:
+    """Return plain values in the style of recipes."""
+    text = yaml.dump(values, Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=_WIDTH)
+    return str(text)
+
+
+class _Flow(dict[str, Any]):
+    """A mapping that is written in one line."""
+
+
+class _FlowList(list[Any]):
+    """A list that is written in one line."""
+
+
+class _On(str):
+    """The key `on`, written without quotes although YAML 1.1 reads it as true."""
+
+    __slots__ = ()
+
+
+class _Dumper(_BASE):  # type: ignore[misc]  # the base is C or Python, whichever is there
+    """Writes values so that `document.resolve` reads them."""
+
+
+def _write_text(dumper: Any, text: str) -> Any:
+    is_block = "\n" in text and all(_fits_block(line) for line in text.split("\n"))
+    is_odd = blank_in_key(text) or blank_after_colon(text)
+    style = "|" if is_block else "'" if is_odd else None
+    return dumper.represent_scalar(_TEXT_TAG, text, style=style)
+
+
+def _whole(pattern: re.Pattern[str]) -> re.Pattern[str]:
+    return re.compile(f"(?:{pattern.pattern})$")
+
+
+def _fits_block(line: str) -> bool:
+    return line == line.rstrip() and line.isprintable()
+
+
+def _write_flow(dumper: Any, values: Mapping[str, Any]) -> Any:
+    return dumper.represent_mapping("tag:yaml.org,2002:map", values.items(), flow_style=True)
+
+
+def _write_flow_list(dumper: Any, values: Iterable[Any]) -> Any:
+    return dumper.represent_sequence("tag:yaml.org,2002:seq", values, flow_style=True)
+
+
+def _write_float(dumper: Any, number: float) -> Any:
+    return dumper.represent_scalar("tag:yaml.org,2002:float", repr(number))
+
+
+def _write_on(dumper: Any, _: _On) -> Any:
+    return dumper.represent_scalar("tag:yaml.org,2002:bool", "on")
+
+
+_Dumper.add_representer(str, _write_text)
+_Dumper.add_representer(_On, _write_on)
+_Dumper.add_representer(float, _write_float)
+_Dumper.add_representer(_Flow, _write_flow)
+_Dumper.add_representer(_FlowList, _write_flow_list)
+# Quote text that `document` would read as a number; YAML's own rules quote other cases.
+_Dumper.add_implicit_resolver("tag:yaml.org,2002:int", _whole(INTEGER), None)
+_Dumper.add_implicit_resolver("tag:yaml.org,2002:float", _whole(FLOAT), None)
+_Dumper.ignore_aliases = lambda self, data: True
+
+
+def _unless(values: Mapping[str, Any], defaults: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the values that differ from their defaults."""
+    return {key: value for key, value in values.items() if value != defaults.get(key)}
+
+
+def _filled(key: str, value: Any) -> dict[str, Any]:
+    return {key: value} if value else {}
+
+
+def _keys(struct: Struct, **defaults: Any) -> dict[str, Any]:
+    """Return the keys of a struct that differ from their defaults, each in one line."""
+    values = written(struct, **defaults).items()
+    return {_On(key) if key == "on" else key: _in_line(value) for key, value in values}
+
+
+def _in_line(value: Any) -> Any:
+    if isinstance(value, Struct):
+        write = _SHORT.get(type(value))
+        return write(value) if write else _record(value)
+    if isinstance(value, tuple):
+        return _FlowList(value)
+    return _Flow(value) if isinstance(value, dict) else value
+
+
+def _record(struct: Struct) -> Any:
+    return _Flow(_keys(struct))
+
+
+def _short(struct: Struct, **first: Any) -> Any:
+    """Return the keys of a struct with `first`, which is written alone if there are no others."""
+    values = first | _keys(struct)
+    return _Flow(values) if len(values) > 1 else next(iter(values.values()))
+
+
+def _rate(rate: Rate) -> Any:
+    short = rate_text(rate.calls, rate.per)
+    return short if short and rate.scope is RateScope.PROCESSOR else _record(rate)
+
+
+_SHORT: dict[type[Struct], Callable[[Any], Any]] = {
+    Scale: lambda scale: _short(scale, min=scale.min, max=scale.max),
+    Retry: lambda retry: _short(retry, max=retry.max),
+    Join: lambda join: _short(join, mode=join.mode.value),
+    Rate: _rate,
+    Container: lambda container: _short(container, image=container.image),
+}
+
+
+def _in_order(keys: Iterable[Key], values: Mapping[str, Any]) -> dict[str, Any]:
+    return {key.name: values[key.name] for key in keys if key.name in values}
+
+
+def _processor(spec: ProcessorSpec, pinned: int) -> dict[str, Any]:
+    sockets = {socket.name: _socket(socket) for socket in canvases.own(spec)}
+    values = {
+        **_keys(spec, cpus=0 if spec.network else default_cpus(spec.scale, pinned)),
+        **({} if is_without_code(spec) else {"source": _source(spec)}),
+        **canvases.written(spec),
+        # One line for each variable
+        **_filled("env", {name: _in_line(value) for name, value in spec.env.items()}),
+        **_filled("sockets", sockets),
+    }
+    return _in_order(PROCESSOR.keys, values)
+
+
+def _source(spec: ProcessorSpec) -> Mapping[str, Any]:
+    source = spec.source
+    line = shlex.join(source.command)
+    is_plain = line == " ".join(source.command)
+    is_default = source.kind is SourceKind.CODE and source.module == default_module(spec.name)
+    values = {
+        "git": source.url,
+        "ref": source.ref,
+        "commit": source.commit,
+        "command": line if is_plain else _FlowList(source.command),
+        "path": source.path,
+        "module": "" if is_default else source.module,
+        "code": source.code,
+    }
+    is_short = source.kind in (SourceKind.COMMAND, SourceKind.PATH)
+    return (_Flow if is_short else dict)({key: value for key, value in values.items() if value})
+
+
+def _socket(spec: SocketSpec) -> Any:
+    values = {
+        **_keys(spec),
+        **(_keys(spec.schedule) if spec.schedule else {}),
+        **_schemas(spec),
+        **(_inline(spec.inline) if spec.inline else {}),
+    }
+    is_short = not values.keys() - {"task"}
+    return spec.task or _Flow() if is_short else _Flow(_in_order(SOCKET_KEYS, values))
+
+
+def _schemas(spec: SocketSpec) -> dict[str, Any]:
+    found = {name: json.loads(text) for name, text in spec.schemas.items()}
+    whole = {"schema": found.pop("")} if "" in found else {}
+    arguments = {name: _Flow({"schema": schema}) for name, schema in found.items()}
+    return {**whole, **_filled("arguments", _Flow(arguments))}
+
+
+def _inline(found: Inline) -> dict[str, Any]:
+    is_json = found.kind is InlineKind.JSON
+    return {found.kind.value: json.loads(found.text) if is_json else found.text}
+
+
+def _plug(plug: PlugSpec) -> Any:
+    is_named = plug.name != plug_name(structs.replace(plug, name=""))
+    values = _keys(plug if is_named else structs.replace(plug, name=""))
+    if plug.kind is PlugKind.REJECT or values.keys() - {"from", "to", "on", "route"}:
+        return _Flow(values)
+    source = f"{plug.source}:{plug.route}" if plug.route else plug.source
+    return f"{source} {'!>' if plug.kind is PlugKind.ERROR else '->'} {plug.target}"
+
+
+def _agent(agent: AgentSpec) -> Mapping[str, Any]:
+    values = _keys(agent)
+    ssh = {name: values.pop(name) for name in [*values] if name in ("user", "key")}
+    return _Flow(_in_order(AGENT.keys, values | _filled("ssh", _Flow(ssh))))

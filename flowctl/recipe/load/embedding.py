@@ -1,0 +1,383 @@
+"""Networks that are used as processors: their open sockets, and the copies that do the work. Pure.
+
+A socket is open if no plug of its network leads into it (values can enter) or if no plug takes its results (they
+leave the network). See `model.embedding`.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
+
+from msgspec import structs
+
+from flowctl.errors import NotFound
+from flowctl.model.calls.canvas import COMPLETE, START
+from flowctl.model.networks.embedding import owner
+from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec, ProcessorSpec
+from flowctl.model.networks.naming import links_networks, plug_name
+from flowctl.model.networks.nodes import ProcessorType
+from flowctl.model.networks.original import Original
+from flowctl.recipe.load.build import in_order
+from flowctl.recipe.load.canvases import called, renamed
+from flowctl.recipe.load.check import check
+from flowctl.recipe.load.copied_plugs import KeptNames, waiting_for_all
+from flowctl.recipe.load.new_names import named, with_own_steps
+from flowctl.recipe.load.wiring import reach
+from flowctl.recipe.syntax.diagnostics import Notes
+from flowctl.recipe.syntax.expression import read, write
+
+Networks = Callable[[str], NetworkSpec | None]
+"""Returns a network with its copies of others, or None if there is none of this name."""
+
+
+class OpenSockets:
+    """The open sockets of a network, and the ways through it."""
+
+    def __init__(self, processors: Sequence[ProcessorSpec], plugs: Sequence[PlugSpec]) -> None:
+        self._plugs = plugs
+        self._types = {processor.name: processor.type for processor in processors}
+        steps, fed = called(processors), {plug.target for plug in plugs}
+        feeding = {plug.source for plug in plugs if plug.kind is PlugKind.RESULT}
+        starts = {f"{processor.name}.{START}" for processor in processors if processor.canvas}
+        ends = {f"{processor.name}.{COMPLETE}" for processor in processors if processor.canvas}
+        names = [
+            f"{processor.name}.{socket.name}"
+            for processor in processors
+            for socket in processor.sockets
+        ]
+        self.entries = [
+            name
+            for name in names
+            if name not in fed | steps | ends and self._types[owner(name)] is not ProcessorType.DATA
+        ]
+        """The sockets that values enter by."""
+        self.exits = [name for name in names if name not in feeding | (steps - fed) | starts]
+        """The sockets whose results leave the network."""
+        self._ways = defaultdict[str, set[str]](set)
+        for plug in plugs:
+            self._ways[plug.source].add(plug.target)
+        for start in starts:
+            self._ways[start].add(f"{owner(start)}.{COMPLETE}")
+        self._starts = starts
+
+    def named(self, name: str, others: Mapping[str, str]) -> list[str]:
+        """Return the open sockets that a name may mean; `others` are names that the user chose."""
+        known = dict.fromkeys((*self.entries, *self.exits))
+        if name in others:
+            return [others[name]] if others[name] in known else []
+        return [socket for socket in known if socket.partition(".")[2] == name]
+
+    def names(self) -> list[str]:
+        """Return the names of all open sockets, without their processors."""
+        known = dict.fromkeys((*self.entries, *self.exits))
+        return list(dict.fromkeys(socket.partition(".")[2] for socket in known))
+
+    def leaving(self, socket: str, kind: PlugKind = PlugKind.RESULT) -> list[str]:
+        """Return the sockets whose outcomes of a kind leave the network, for values that came to `socket`.
+
+        From an entry this is everything that follows, from an exit only the socket itself.
+        """
+        passed = reach(socket, self._ways) if socket in self.entries else {socket}
+        if kind is PlugKind.RESULT:
+            return [name for name in self.exits if name in passed]
+        handled = {plug.source for plug in self._plugs if plug.kind is kind} | self._starts
+        return sorted(
+            name
+            for name in passed - handled
+            if kind is PlugKind.ERROR or self._types[owner(name)] is ProcessorType.GATE
+        )
+
+
+class Part:
+    """The copy of a network that a processor stands for."""
+
+    def __init__(self, user: ProcessorSpec, network: NetworkSpec) -> None:
+        self.user, self._network = user, network.name
+        self._processors = [
+            with_own_steps(processor, network.name)
+            for processor in network.processors
+            if not processor.network
+        ]
+        self._plugs = [plug for plug in network.plugs if not links_networks(plug)]
+        self._open = OpenSockets(self._processors, self._plugs)
+
+    def processors(self, present: Mapping[str, ProcessorSpec]) -> Iterator[ProcessorSpec]:
+        """Yield the copies; `present` are those that the database contains."""
+        names = {
+            f"{processor.name}.{socket.name}": self._here(f"{processor.name}.{socket.name}")
+            for processor in self._processors
+            for socket in processor.sockets
+        }
+        for spec in self._processors:
+            canvas = write(renamed(read(spec.canvas), names)) if spec.canvas else ""
+            copy = named(structs.replace(spec, canvas=canvas), self._here(spec.name))
+            yield structs.replace(
+                copy,
+                # Scheduled calls belong to the network itself: each copy would repeat them.
+                sockets=tuple(structs.replace(socket, schedule=None) for socket in spec.sockets),
+                cpus=_cpus(spec, present.get(copy.name)),
+                enabled=spec.enabled and self.user.enabled,
+                group=self.user.name,
+                library="",
+                original=Original(
+                    network=self._network, name=spec.name, user=self.user.name, cpus=spec.cpus
+                ),
+            )
+
+    def plugs(self) -> Iterator[PlugSpec]:
+        """Yield the copies of the plugs within the network."""
+        waiting = waiting_for_all(self._processors)
+        for plug in self._plugs:
+            yield structs.replace(
+                plug,
+                source=self._here(plug.source),
+                target=self._here(plug.target),
+                gather=plug.gather and self._here(plug.gather),
+                name=self._plug_name(plug, is_argument=plug.target in waiting),
+            )
+
+    def _plug_name(self, plug: PlugSpec, *, is_argument: bool) -> str:
+        """Return the name of a copied plug, from which `naming.named_target` derives what functions call it."""
+        name = plug_name(plug)
+        # The name of a plug that gathers may begin with a former name of its source.
+        source = f"{owner(name)}.{plug.source.partition('.')[2]}" if plug.gather else plug.source
+        # A socket that waits for all its plugs receives the values in the order of their names.
+        if is_argument or name.startswith(f"{source}-"):
+            return self._here(name)
+        route = f"-{plug.route}" if plug.route else ""
+        return f"{self._here(plug.source)}{route}-{name}"
+
+    def name_sockets(self) -> dict[str, str]:
+        """Give each open socket one name that plugs can use, and return the copied sockets by these names.
+
+        It is the name in the recipe, or that of the socket. If others have the same one, it begins with the processor.
+        """
+        names = {socket: word for word, socket in self.user.open_sockets.items()}
+        for socket in (*self._open.entries, *self._open.exits):
+            word = socket.partition(".")[2]
+            is_clear = self._open.named(word, self.user.open_sockets) == [socket]
+            names.setdefault(socket, word if is_clear else socket.replace(".", "-"))
+        chosen = {word: socket for socket, word in names.items()}
+        self.user = structs.replace(self.user, open_sockets=chosen)
+        return {f"{self.user.name}.{word}": self._here(socket) for word, socket in chosen.items()}
+
+    def entries(self) -> dict[str, str]:
+        """Return the copied sockets that values enter by, by their names for plugs."""
+        inside = {self._here(socket) for socket in self._open.entries}
+        return {name: socket for name, socket in self.name_sockets().items() if socket in inside}
+
+    def _here(self, name: str) -> str:
+        return f"{self.user.name}-{name}"
+
+    def find(self, end: str, path: str, notes: Notes) -> str:
+        """Return the open socket that the end of a plug means; report if there is not exactly one."""
+        name = end.partition(".")[2]
+        found = self._open.named(name, self.user.open_sockets)
+        if len(found) == 1:
+            return found[0]
+        if found:
+            message = (
+                f'network {self._network} has several open sockets "{name}": {", ".join(found)}'
+            )
+            remedy = f"choose one: {self.user.name}: {{open_sockets: {{{name}: {found[0]}}}}}"
+        else:
+            wanted = self.user.open_sockets.get(name, name)
+            message = f'network {self._network} has no open socket "{wanted}"'
+            remedy = notes.hint(name, self._open.names())
+        notes.add(path, message, remedy)
+        return ""
+
+    def target(self, end: str, path: str, notes: Notes) -> str:
+        """Return the copied socket that a plug leads to; empty if there is none, which is reported."""
+        found = self.find(end, path, notes)
+        if found and found not in self._open.entries:
+            message = (
+                f"{found} of network {self._network} receives values only from its own network"
+            )
+            notes.add(path, message, f"its entries are {', '.join(self._open.entries)}")
+            return ""
+        return found and self._here(found)
+
+    def sources(self, plug: PlugSpec, path: str, notes: Notes) -> list[str]:
+        """Return the copied sockets that a plug leaves from; report if there are none."""
+        start = self.find(plug.source, path, notes)
+        found = self._open.leaving(start, plug.kind) if start else []
+        if start and not found:
+            message = f"no {plug.kind} leaves network {self._network} after {start}"
+            notes.add(path, message, "plugs inside that network take them all")
+        return [self._here(name) for name in found]
+
+
+def _cpus(spec: ProcessorSpec, present: ProcessorSpec | None) -> int:
+    """Return the concurrency of a copy: what users or the scheduler set, until that of the original changes."""
+    if present is None or present.original is None:
+        return spec.cpus
+    if spec.scale:
+        return max(spec.scale.min, min(present.cpus, spec.scale.max))
+    return present.cpus if present.original.cpus == spec.cpus else spec.cpus
+
+
+def expanded(
+    spec: NetworkSpec,
+    networks: Networks,
+    notes: Notes,
+    *,
+    plug_paths: Sequence[str] = (),
+    present: NetworkSpec | None = None,
+) -> NetworkSpec:
+    """Return a declared network with the copies of the networks that it uses; report what prevents it.
+
+    `plug_paths` are the paths of its plugs, and `present` is the network in the database, with its copies.
+    """
+    parts = parts_of(spec, networks, notes)
+    if notes.problems:
+        return spec
+    known = {processor.name: processor for processor in present.processors} if present else {}
+    copies = [copy for part in parts.values() for copy in part.processors(known)]
+    kept = KeptNames(present.plugs if present else (), waiting_for_all((*spec.processors, *copies)))
+    outer = defaultdict[str, list[PlugSpec]](list)
+    placed: list[tuple[str, PlugSpec]] = []
+    paths = plug_paths or [f"plugs[{index}]" for index in range(len(spec.plugs))]
+    for path, plug in zip(paths, spec.plugs, strict=True):
+        ends = [
+            owner(end) for end in (plug.source, plug.target, plug.gather) if owner(end) in parts
+        ]
+        if ends:
+            outer[ends[0]].append(plug)
+        made = carriers(path, plug, parts, notes)
+        placed += [(path, kept.carrier(carrier, plug_name(plug))) for carrier in made]
+    _check_names(spec, copies, notes)
+    if notes.problems:
+        return spec
+    for name, plugs in kept.copies({name: [*part.plugs()] for name, part in parts.items()}).items():
+        placed += [(f"processors.{name}.network", plug) for plug in plugs]
+    own = [
+        structs.replace(processor, wiring=tuple(sorted(outer[processor.name], key=plug_name)))
+        for processor in spec.processors
+    ]
+    found = structs.replace(
+        spec, processors=(*own, *copies), plugs=tuple(plug for _, plug in placed)
+    )
+    check(found, notes, plug_paths=[path for path, _ in placed])
+    return in_order(found)
+
+
+def parts_of(spec: NetworkSpec, networks: Networks, notes: Notes) -> dict[str, Part]:
+    """Return the copy of each network that a network uses."""
+    found = {}
+    for user in spec.processors:
+        path = f"processors.{user.name}.network"
+        if not user.network:
+            continue
+        if loop := _loop(spec.name, user.network, networks):
+            notes.add(path, f"network {spec.name} would contain itself: {' -> '.join(loop)}")
+        elif network := networks(user.network):
+            found[user.name] = Part(user, network)
+        else:
+            message = f'there is no network "{user.network}"'
+            notes.add(path, message, f"apply network {user.network} first")
+    return found
+
+
+def _loop(network: str, used: str, networks: Networks) -> list[str]:
+    """Return the networks on the way from one back to itself, over those that it uses; empty if there is none."""
+    ways = {used: [network, used]}
+    waiting = [used]
+    while waiting:
+        name = waiting.pop()
+        if name == network:
+            return ways[name]
+        spec = networks(name)
+        inner = {processor.network for processor in spec.processors} if spec else set[str]()
+        for further in sorted(inner - {""} - ways.keys()):
+            ways[further] = [*ways[name], further]
+            waiting.append(further)
+    return []
+
+
+def carriers(path: str, plug: PlugSpec, parts: Mapping[str, Part], notes: Notes) -> list[PlugSpec]:
+    """Return the plugs that carry out a declared one: several if results leave a network in several places."""
+    begin, end, start = (parts.get(owner(name)) for name in (plug.source, plug.target, plug.gather))
+    if not (begin or end or start):
+        return [plug]
+    sources = begin.sources(plug, f"{path}.from", notes) if begin else [plug.source]
+    target = end.target(plug.target, f"{path}.to", notes) if end else plug.target
+    gather = start.target(plug.gather, f"{path}.gather", notes) if start else plug.gather
+    name = plug_name(plug)
+    return [
+        structs.replace(
+            plug,
+            source=source,
+            target=target,
+            gather=gather,
+            name=name if len(sources) == 1 else f"{name}-{source}",
+        )
+        for source in sources
+        if target
+    ]
+
+
+def _check_names(spec: NetworkSpec, copies: Sequence[ProcessorSpec], notes: Notes) -> None:
+    """Report processors with the same name as a copy."""
+    names = Counter(processor.name for processor in (*spec.processors, *copies))
+    for copy in copies:
+        if names[copy.name] > 1 and copy.original:
+            original, user = f"{copy.original.network}/{copy.original.name}", copy.original.user
+            message = f"the copy of {original} needs the name {copy.name}, which is in use"
+            notes.add(f"processors.{user}", message, f"rename processor {user}")
+
+
+def with_copies(declared: Networks) -> Networks:
+    """Return a function that returns networks with their copies of others, from one for declared networks."""
+    known: dict[str, NetworkSpec | None] = {}
+
+    def find(name: str) -> NetworkSpec | None:
+        if name not in known:
+            known[name] = spec = declared(name)  # as it is, while a network is found within itself
+            if spec and any(processor.network for processor in spec.processors):
+                known[name] = expanded(spec, find, Notes())
+        return known[name]
+
+    return find
+
+
+def entry(spec: NetworkSpec, name: str) -> tuple[str, tuple[str, ...]] | None:
+    """Return the copied socket that values for an open socket enter by, and those whose results leave.
+
+    `spec` contains the copies. None if the processor in `name` does not stand for a network.
+
+    Raises:
+        NotFound: that network has no entry of this name, or several.
+    """
+    user = next((item for item in spec.processors if item.name == owner(name)), None)
+    if user is None or not user.network:
+        return None
+    sockets, own = _copied_sockets(spec, user.name), name.partition(".")[2]
+    others = {word: f"{user.name}-{socket}" for word, socket in user.open_sockets.items()}
+    found = sockets.named(own, others) if own else sockets.entries
+    found = [socket for socket in found if socket in sockets.entries]
+    if len(found) != 1:
+        known = ", ".join(f"{user.name}.{word}" for word in sockets.names())
+        raise NotFound("socket", name, remedy=f"open sockets of network {user.network}: {known}")
+    return found[0], tuple(sockets.leaving(found[0]))
+
+
+def exits(spec: NetworkSpec, socket: str) -> tuple[str, ...] | None:
+    """Return the sockets whose results leave a copied network for values that enter by `socket`.
+
+    None if values do not enter such a network by it.
+    """
+    copy = next((item for item in spec.processors if item.name == owner(socket)), None)
+    if copy is None or copy.original is None:
+        return None
+    sockets = _copied_sockets(spec, copy.original.user)
+    return tuple(sockets.leaving(socket)) if socket in sockets.entries else None
+
+
+def _copied_sockets(spec: NetworkSpec, user: str) -> OpenSockets:
+    """Return the open sockets of the copies that work for the processor `user`."""
+    copies = [item for item in spec.processors if item.original and item.original.user == user]
+    inside = {copy.name for copy in copies}
+    plugs = [plug for plug in spec.plugs if {owner(plug.source), owner(plug.target)} <= inside]
+    return OpenSockets(copies, plugs)

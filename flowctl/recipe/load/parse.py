@@ -1,0 +1,397 @@
+"""Parse recipes. All problems are reported at once, with line and column.
+
+The text is read as YAML events and not with YAML's constructors, so that it cannot create objects. Limits of
+length, nesting and aliases are checked while reading. Files are read only with the `read` function of the
+caller.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Any
+
+import yaml
+from msgspec import structs
+
+from flowctl.errors import NotText, Problem, RecipeError
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.recipe.load.build import build, in_order
+from flowctl.recipe.load.check import check
+from flowctl.recipe.load.embedding import Networks, expanded
+from flowctl.recipe.load.read import plain_value
+from flowctl.recipe.load.read import read as read_by
+from flowctl.recipe.load.tasks import Read
+from flowctl.recipe.syntax.diagnostics import Notes
+from flowctl.recipe.syntax.document import (
+    KeyValue,
+    Listing,
+    MappingNode,
+    Node,
+    Position,
+    Scalar,
+    resolve,
+)
+from flowctl.recipe.syntax.schema import RECIPE
+from flowctl.recipe.syntax.yaml_errors import (
+    Mistake,
+    blank_after_colon,
+    blank_in_key,
+    explained,
+    misplaced_blank,
+)
+from flowctl.text import texts
+
+LARGEST = 1_000_000
+"""Maximum length of a recipe in characters."""
+DEEPEST = 50
+"""Maximum nesting."""
+MOST_NODES = 100_000
+"""Maximum number of keys and values; those of aliases count at every use."""
+MOST_CHARACTERS = 10 * LARGEST
+"""Maximum characters of all keys and values; those of aliases count at every use."""
+LONGEST_PATH = 4_000
+"""Maximum characters of the keys that lead to a value; messages repeat them for each value."""
+
+_LOADER: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+TOO_LONG = f"the recipe is longer than {LARGEST:,} characters"
+TOO_MANY = f"the recipe has more than {MOST_NODES:,} keys and values"
+TOO_DEEP = f"nested more than {DEEPEST} levels deep"
+_SPACE = "type a plain space, or put the text into quotes"
+_TEXT_TAGS = frozenset({None, "!", "tag:yaml.org,2002:str"})
+_ODD = re.compile("[^\t\n\r -~\x85\xa0-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
+
+
+def parse(
+    text: str | bytes,
+    *,
+    source: str = "recipe",
+    folder: str = "",
+    read: Read | None = None,
+    auto_cpus: int = 1,
+    networks: Networks | None = None,
+) -> NetworkSpec:
+    """Return the network of a recipe.
+
+    Relative folders are resolved from `folder`. `read` returns the text of a file, or None if it does not
+    exist; with it, the functions of `path` sources are checked too. `concurrency: auto` means `auto_cpus`.
+    With `networks`, the use of other networks as processors is checked.
+
+    Raises:
+        RecipeError: the recipe is invalid; contains all problems.
+    """
+    notes = Notes()
+    node = read_tree(text, notes)
+    if node and is_for_pyfi(node):
+        raise RecipeError((_for_pyfi(node, source),), source=source)
+    built = (
+        build_checked(node, notes, folder=folder, read=read, auto_cpus=auto_cpus, networks=networks)
+        if node
+        else None
+    )
+    if notes.problems or not built:
+        raise RecipeError(notes.sorted(), source=source)
+    return built
+
+
+def build_checked(
+    node: Node,
+    notes: Notes,
+    *,
+    folder: str,
+    read: Read | None,
+    auto_cpus: int = 1,
+    networks: Networks | None = None,
+) -> NetworkSpec | None:
+    """Return the network of a document; add its problems to `notes`."""
+    values = read_by(RECIPE, node, "", notes)
+    if values is None:
+        return None
+    built = build(values, folder, notes, auto_cpus=auto_cpus)
+    check(built.spec, notes, plug_paths=built.plug_paths, read=read)
+    if networks and not notes.problems:
+        expanded(built.spec, networks, notes, plug_paths=built.plug_paths)
+    return in_order(built.spec)
+
+
+def resumed_sockets(text: str) -> frozenset[str]:
+    """Return the sockets that have `paused: false` in a valid recipe."""
+    node = read_tree(text, Notes()) if "paused" in text else None
+    processors = plain_value(node).get("processors") if node else None
+    return frozenset(
+        f"{processor}.{name}"
+        for processor, values in (processors or {}).items()
+        for name, socket in (values.get("sockets") or {}).items()
+        if isinstance(socket, dict) and socket.get("paused") is False
+    )
+
+
+def is_for_pyfi(node: Node) -> bool:
+    """Return whether a document describes a network for PYFI, which `flowctl import` converts."""
+    found = (entry.value for entry in _entries(node) if entry.key == "network")
+    return any(isinstance(value, MappingNode) for value in found)
+
+
+def _for_pyfi(node: Node, source: str) -> Problem:
+    place = next(entry.place for entry in _entries(node) if entry.key == "network")
+    message = "this file describes a network for PYFI, it is not a recipe"
+    remedy = f"convert it: flowctl import {source}"
+    return Problem(message, place.line, place.column, remedy=remedy)
+
+
+def _entries(node: Node) -> tuple[KeyValue, ...]:
+    return node.entries if isinstance(node, MappingNode) else ()
+
+
+def read_tree(text: str | bytes, notes: Notes, *, keep_last: bool = False) -> Node | None:
+    """Return the tree of a text; None if it cannot be read, which is added to `notes`.
+
+    Of duplicate keys the first is kept, or the last with `keep_last`.
+    """
+    try:
+        return compose(_decoded(text), notes, keep_last=keep_last)
+    except _Unreadable as error:
+        notes.problems.append(error.problem)
+        return None
+
+
+def spans(text: str) -> Iterator[tuple[Any, Any]]:
+    """Yield the beginning and the end of each token of a valid text: only comments are between them."""
+    for token in yaml.scan(text, Loader=_LOADER):
+        yield token.start_mark, token.end_mark
+
+
+class _Unreadable(Exception):
+    """The text cannot be parsed further."""
+
+    def __init__(self, message: str, mark: Any = None, remedy: str = "") -> None:
+        """`mark` is a position of YAML, whose lines and columns count from 0."""
+        super().__init__(message)
+        line, column = (mark.line + 1, mark.column + 1) if mark else (0, 0)
+        self.problem = Problem(message, line, column, remedy=remedy)
+
+
+def _decoded(text: str | bytes) -> str:
+    if len(text) > LARGEST:
+        raise _Unreadable(TOO_LONG)
+    if isinstance(text, bytes):
+        text = _text_of(text)
+    if odd := _ODD.search(text):
+        line = text.count("\n", 0, odd.start())
+        column = odd.start() - text.rfind("\n", 0, odd.start()) - 1
+        what = "a NUL" if odd[0] == "\0" else f"the control character U+{ord(odd[0]):04X}"
+        raise _Unreadable(
+            f"a recipe is plain text, this one contains {what}", Position(line, column)
+        )
+    return text.removeprefix("\ufeff")
+
+
+def _text_of(content: bytes) -> str:
+    try:
+        return texts.decode(content, "FILE")
+    except NotText as error:
+        place = Position(error.line - 1, error.column - 1)
+        raise _Unreadable(error.reason, place, error.remedy) from error
+
+
+def compose(text: str, notes: Notes, *, keep_last: bool = False) -> Node:
+    """Return the tree of a text; report duplicate keys."""
+    try:
+        events = _checked(yaml.parse(text, Loader=_LOADER))
+        return _Composer(events, notes, keep_last=keep_last).document(text)
+    except yaml.MarkedYAMLError as error:
+        raise _unreadable(error, text) from error
+    except yaml.YAMLError as error:
+        raise _Unreadable(f"not YAML: {error}") from error
+
+
+def _unreadable(error: yaml.MarkedYAMLError, text: str) -> _Unreadable:
+    mark: Any = error.problem_mark or error.context_mark
+    if "nesting depth" in str(error.problem):
+        # YAML has a separate limit, because its scanner is ahead of the events counted here.
+        return _Unreadable(TOO_DEEP, mark)
+    begun = Position(error.context_mark.line + 1, 1) if error.context_mark else None
+    place = Position(mark.line + 1, mark.column + 1)
+    return _mistaken(explained(str(error.problem), error.context or "", begun, place, text))
+
+
+def _mistaken(mistake: Mistake) -> _Unreadable:
+    line, column = mistake.place.line - 1, mistake.place.column - 1
+    return _Unreadable(mistake.message, Position(line, column), mistake.remedy)
+
+
+def _checked(events: Iterator[Any]) -> Iterator[Any]:
+    """Yield the events of the document; refuse a second one."""
+    documents = 0
+    for event in events:
+        if not isinstance(event, _FRAMES):
+            yield event
+        elif isinstance(event, yaml.DocumentStartEvent) and (documents := documents + 1) > 1:
+            raise _Unreadable("a recipe is one document", event.start_mark, "remove the line ---")
+
+
+_FRAMES = (
+    yaml.StreamStartEvent,
+    yaml.StreamEndEvent,
+    yaml.DocumentStartEvent,
+    yaml.DocumentEndEvent,
+)
+
+
+class _Composer:
+    """Builds a tree from events, within the limits."""
+
+    def __init__(self, events: Iterator[Any], notes: Notes, *, keep_last: bool) -> None:
+        self._events = events
+        self._notes = notes
+        self._keep_last = keep_last
+        self._anchors: dict[str, tuple[Node, int]] = {}
+        """Each with its number of characters."""
+        self._count = 0
+        self._characters = 0
+
+    def document(self, text: str) -> Node:
+        """Return the tree of the whole document."""
+        first = next(self._events, None)
+        if first is None or _is_blank(first):
+            raise _Unreadable("the recipe is empty", remedy='begin with "network: NAME"')
+        if not isinstance(first, yaml.MappingStartEvent):
+            if mistake := misplaced_blank(text):
+                raise _mistaken(mistake)
+            raise _Unreadable(
+                "a recipe is a mapping of keys", first.start_mark, 'begin with "network: NAME"'
+            )
+        root = self._node(first, "", 1)
+        for _ in self._events:  # this also refuses a second document
+            pass
+        return root
+
+    def _node(self, event: Any, path: str, level: int) -> Node:
+        if isinstance(event, yaml.AliasEvent):
+            return self._alias(event, level)
+        before = self._characters
+        self._grow(1, len(getattr(event, "value", "")), level, event)
+        node = self._fresh(event, path, level)
+        if event.anchor:
+            self._anchors[event.anchor] = node, self._characters - before
+        return node
+
+    def _fresh(self, event: Any, path: str, level: int) -> Node:
+        if isinstance(event, yaml.ScalarEvent):
+            return _scalar(event)
+        _refuse_tag(event)
+        if isinstance(event, yaml.SequenceStartEvent):
+            return self._listing(event, path, level)
+        return self._table(event, path, level)
+
+    def _alias(self, event: Any, level: int) -> Node:
+        if event.anchor not in self._anchors:
+            raise _Unreadable(f"*{event.anchor} is not defined before this point", event.start_mark)
+        node, characters = self._anchors[event.anchor]
+        self._grow(node.size, characters, level + node.depth - 1, event)
+        return node
+
+    def _grow(self, size: int, characters: int, level: int, event: Any) -> None:
+        self._count += size
+        self._characters += characters
+        if self._characters > MOST_CHARACTERS:
+            raise _Unreadable(
+                f"with its aliases, the recipe is longer than {MOST_CHARACTERS:,} characters",
+                event.start_mark,
+                "use long texts less often, or move them into files of the code",
+            )
+        if self._count > MOST_NODES:
+            raise _Unreadable(TOO_MANY, event.start_mark)
+        if level > DEEPEST:
+            raise _Unreadable(TOO_DEEP, event.start_mark)
+
+    def _listing(self, start: Any, path: str, level: int) -> Listing:
+        items: list[Node] = []
+        while not isinstance(event := next(self._events), yaml.SequenceEndEvent):
+            inner = f"{path}[{len(items)}]"
+            if _is_plain(event) and (complaint := blank_after_colon(event.value)):
+                self._notes.add(inner, complaint, _SPACE, place=_place(event))
+            items.append(self._node(event, inner, level + 1))
+        return Listing(_place(start), tuple(items), *extent(items))
+
+    def _table(self, start: Any, path: str, level: int) -> MappingNode:
+        entries: dict[str, KeyValue] = {}
+        merged: list[Node] = []
+        while not isinstance(event := next(self._events), yaml.MappingEndEvent):
+            key = _key(event)
+            self._grow(1, len(key), level, event)
+            inner = f"{path}.{key}" if path else key
+            if len(inner) > LONGEST_PATH:
+                message = f"this key and those above it are longer than {LONGEST_PATH:,} characters"
+                raise _Unreadable(message, event.start_mark, "use shorter keys")
+            if _is_plain(event) and (complaint := blank_in_key(key)):
+                self._notes.add(inner, complaint, _SPACE, place=_place(event))
+            value = self._node(next(self._events), inner, level + 1)
+            if key == "<<" and not event.style:
+                merged.append(value)
+                continue
+            if key in entries:
+                self._repeated(key, inner, entries[key].place, event)
+            if key not in entries or self._keep_last:
+                entries[key] = KeyValue(key, _place(event), value)
+        for entry in _merged(merged):
+            entries.setdefault(entry.key, structs.replace(entry, merged=True))
+        size, depth = extent([entry.value for entry in entries.values()])
+        return MappingNode(_place(start), tuple(entries.values()), size + len(entries), depth)
+
+    def _repeated(self, key: str, path: str, first: Position, event: Any) -> None:
+        remedy = f"the first is in line {first.line}" + "; the last is used" * self._keep_last
+        self._notes.add(path, f'duplicate key "{key}"', remedy, place=_place(event))
+
+
+def _merged(nodes: list[Node]) -> Iterator[KeyValue]:
+    """Return the entries merged with `<<`; the first of equal keys wins."""
+    for node in nodes:
+        tables = node.items if isinstance(node, Listing) else (node,)
+        for table in tables:
+            if not isinstance(table, MappingNode):
+                place = table.place
+                raise _Unreadable(
+                    "<< accepts only mappings", Position(place.line - 1, place.column - 1)
+                )
+            yield from table.entries
+
+
+def extent(children: list[Node]) -> tuple[int, int]:
+    """Return the size and depth of a node with these children."""
+    size = 1 + sum(child.size for child in children)
+    return size, 1 + max((child.depth for child in children), default=0)
+
+
+def _place(event: Any) -> Position:
+    mark = event.start_mark
+    return Position(mark.line + 1, mark.column + 1)
+
+
+def _is_plain(event: Any) -> bool:
+    """Return whether an event is an unquoted text."""
+    return isinstance(event, yaml.ScalarEvent) and event.style in {None, ""} and event.tag is None
+
+
+def _scalar(event: Any) -> Scalar:
+    _refuse_tag(event)
+    value = resolve(event.value) if _is_plain(event) else event.value
+    return Scalar(_place(event), event.value, value)
+
+
+def _key(event: Any) -> str:
+    if not isinstance(event, yaml.ScalarEvent):
+        raise _Unreadable("a key must be text", event.start_mark, "quote text with { } [ ] or *")
+    _refuse_tag(event)
+    return str(event.value)
+
+
+def _refuse_tag(event: Any) -> None:
+    if event.tag not in _TEXT_TAGS or (event.tag and not isinstance(event, yaml.ScalarEvent)):
+        raise _Unreadable(
+            f'the tag "{event.tag}" is not allowed', event.start_mark, "remove the tag"
+        )
+
+
+def _is_blank(event: Any) -> bool:
+    return isinstance(event, yaml.ScalarEvent) and not event.value and not event.style

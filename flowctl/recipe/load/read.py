@@ -1,0 +1,244 @@
+"""Read documents by the tables of `schema`.
+
+Invalid values are reported and left out. The rest is still read, so that all problems of a recipe are found at
+once.
+"""
+
+from __future__ import annotations
+
+import json
+import unicodedata
+from collections.abc import Iterator
+from typing import Any
+
+from flowctl.recipe.syntax.diagnostics import Notes
+from flowctl.recipe.syntax.document import (
+    KeyValue,
+    Listing,
+    MappingNode,
+    Node,
+    Scalar,
+    is_ambiguous,
+    name_of,
+    resolve,
+)
+from flowctl.recipe.syntax.hints import meaning_of
+from flowctl.recipe.syntax.kinds import (
+    Anything,
+    Forms,
+    Key,
+    Kind,
+    ListOf,
+    MapOf,
+    Plain,
+    Record,
+    Variants,
+)
+
+
+def read(kind: Kind, node: Node, path: str, notes: Notes) -> Any:
+    """Return the value of a node, or None if it is invalid.
+
+    A record becomes a dict of the keys that are present; a list becomes a tuple with None for invalid items.
+    """
+    match kind:
+        case Plain():
+            return _plain(kind, node, path, notes)
+        case ListOf():
+            return _list(kind, node, path, notes)
+        case MapOf():
+            return _map(kind, node, path, notes)
+        case Record():
+            return _record(kind, node, path, notes)
+        case Anything() | Variants() | Forms():
+            return _open(kind, node, path, notes)
+
+
+def _open(kind: Anything | Variants | Forms, node: Node, path: str, notes: Notes) -> Any:
+    if isinstance(kind, Variants):
+        return _variant(kind, node, path, notes)
+    if isinstance(kind, Forms):
+        return read(_form(kind, node), node, path, notes)
+    _refuse_ambiguous(node, path, notes)
+    return json_text(plain_value(node))
+
+
+def _refuse_ambiguous(node: Node, path: str, notes: Notes) -> None:
+    """Report numbers that may be text, such as a zip code with a leading zero."""
+    if isinstance(node, Listing):
+        for index, item in enumerate(node.items):
+            _refuse_ambiguous(item, f"{path}[{index}]", notes)
+    elif isinstance(node, MappingNode):
+        for entry in node.entries:
+            _refuse_ambiguous(entry.value, _join(path, entry.key), notes)
+    elif is_ambiguous(node):
+        remedy = f'write {json_text(node.value)}, or "{node.text}" with quotes'
+        notes.add(path, f"{node.text} is a number or a text", remedy, place=node.place)
+
+
+def _plain(kind: Plain, node: Node, path: str, notes: Notes) -> Any:
+    try:
+        if not isinstance(node, Scalar):
+            raise ValueError
+        return kind.convert(node)
+    except ValueError as error:
+        why = str(error)
+        message = "" if why.startswith("not a ") else why
+        found = f"expected {kind.expects}, found {name_of(node)}"
+        notes.add(path, message or found, _retyped(kind, node), place=node.place)
+        return None
+
+
+def _retyped(kind: Plain, node: Node) -> str:
+    """Return the correction of a word that is only wrong because of quotes or full-width letters."""
+    if not isinstance(node, Scalar):
+        return ""
+    word = unicodedata.normalize("NFKC", node.text)
+    try:
+        kind.convert(Scalar(node.place, word, resolve(word)))
+    except ValueError:
+        return ""
+    return f"write {word} without quotes" if word == node.text else f'did you mean "{word}"?'
+
+
+def _list(kind: ListOf, node: Node, path: str, notes: Notes) -> tuple[Any, ...] | None:
+    if _is_nothing(node):
+        return ()
+    if not isinstance(node, Listing):
+        notes.add(path, f"expected a list, found {name_of(node)}", place=node.place)
+        return None
+    return tuple(_items(kind, node, path, notes))
+
+
+def _items(kind: ListOf, node: Listing, path: str, notes: Notes) -> Iterator[Any]:
+    for index, item in enumerate(node.items):
+        inner = f"{path}[{index}]"
+        notes.mark(inner, item.place)
+        yield read(kind.item, item, inner, notes)
+
+
+def _map(kind: MapOf, node: Node, path: str, notes: Notes) -> dict[str, Any] | None:
+    if _is_nothing(node):
+        return {}
+    if not isinstance(node, MappingNode):
+        notes.add(path, f"expected a mapping, found {name_of(node)}", place=node.place)
+        return None
+    values = {}
+    for entry in node.entries:
+        inner = _join(path, entry.key)
+        notes.mark(inner, entry.place)
+        key = _plain(kind.key, Scalar(entry.place, entry.key, entry.key), inner, notes)
+        value = read(kind.value, entry.value, inner, notes)
+        # An invalid name still counts as defined, so that references to it are not reported as well.
+        values[key or entry.key] = value
+    if isinstance(kind.value, Plain):
+        return {key: value for key, value in values.items() if value is not None}
+    return {key: {} if value is None else value for key, value in values.items()}
+
+
+def _record(kind: Record, node: Node, path: str, notes: Notes) -> dict[str, Any] | None:
+    if _is_nothing(node):
+        node = MappingNode(node.place, (), 1, 1)
+    if not isinstance(node, MappingNode):
+        notes.add(path, f"expected a mapping, found {name_of(node)}", place=node.place)
+        return None
+    values = _values(kind, node, path, notes)
+    for key in kind.keys:
+        if key.required and key.name not in values:
+            notes.add(path, f'"{key.name}" is missing', _meaning(key), place=_where(path, node))
+    return {name: value for name, value in values.items() if value is not None}
+
+
+def _values(kind: Record, node: MappingNode, path: str, notes: Notes) -> dict[str, Any]:
+    """Return the value of each key that is written, under its current name; None if it is invalid."""
+    values: dict[str, Any] = {}
+    written: dict[str, KeyValue] = {}
+    for entry in node.entries:
+        key = _known(kind, entry, path, notes)
+        if not key or (entry.merged and key.name in written):
+            continue
+        value = _value(key, entry, path, notes)
+        if None not in (value, values.get(key.name)) and value != values[key.name]:
+            _refuse_both(key, written[key.name], entry, path, notes)
+        elif value is not None or key.name not in values:
+            values[key.name] = value
+        written.setdefault(key.name, entry)
+    return values
+
+
+def _refuse_both(key: Key, first: KeyValue, second: KeyValue, path: str, notes: Notes) -> None:
+    """Report a key that is written under its older name too, with another value."""
+    message = f'"{first.key}" and "{second.key}" are the same key and have different values'
+    notes.add(_join(path, key.name), message, f'write only "{key.name}"', place=second.place)
+
+
+def _known(kind: Record, entry: KeyValue, path: str, notes: Notes) -> Key | None:
+    key = kind.find(entry.key)
+    if not key:
+        names = [key.name for key in kind.keys]
+        hint = meaning_of(kind, entry.key) or notes.hint(entry.key, names)
+        message = f'unknown key "{entry.key}"'
+        notes.add(_join(path, entry.key), message, hint, place=entry.place)
+    return key
+
+
+def _value(key: Key, entry: KeyValue, path: str, notes: Notes) -> Any:
+    inner = _join(path, key.name)
+    notes.mark(inner, entry.place)
+    if _is_nothing(entry.value) and not isinstance(key.kind, Anything):
+        if key.required:
+            notes.add(inner, "expected a value, found nothing", _meaning(key))
+        return None
+    return read(key.kind, entry.value, inner, notes)
+
+
+def _variant(kind: Variants, node: Node, path: str, notes: Notes) -> dict[str, Any] | None:
+    if not isinstance(node, MappingNode):
+        shapes = ", ".join(name for name, _ in kind.records)
+        found = name_of(node)
+        notes.add(path, f"expected a mapping with one of {shapes}; found {found}", place=node.place)
+        return None
+    keys = {entry.key for entry in node.entries}
+    for name, record in kind.records:
+        if name in keys:
+            return _record(record, node, path, notes)
+    shapes = ", ".join(name for name, _ in kind.records)
+    notes.add(path, f"cannot determine {kind.title}", f"one of {shapes}", place=_where(path, node))
+    return None
+
+
+def _form(kind: Forms, node: Node) -> Kind:
+    needs_keys = isinstance(kind.long, Record) and any(key.required for key in kind.long.keys)
+    is_short = isinstance(node, Scalar) and (needs_keys or not _is_nothing(node))
+    return kind.short if is_short else kind.long
+
+
+def _is_nothing(node: Node) -> bool:
+    return isinstance(node, Scalar) and node.value is None
+
+
+def _join(path: str, key: str) -> str:
+    return f"{path}.{key}" if path else key
+
+
+def _meaning(key: Key) -> str:
+    return key.doc[0].lower() + key.doc[1:].rstrip(".")
+
+
+def _where(path: str, node: Node) -> Any:
+    """Return the position of the root; for other nodes that of their key is used."""
+    return None if path else node.place
+
+
+def plain_value(node: Node) -> Any:
+    """Return a node as a JSON value."""
+    if isinstance(node, Listing):
+        return [plain_value(item) for item in node.items]
+    if isinstance(node, MappingNode):
+        return {entry.key: plain_value(entry.value) for entry in node.entries}
+    return node.value
+
+
+def json_text(value: Any) -> str:
+    """Return a value as compact JSON, the format of stored payloads."""
+    return json.dumps(value, ensure_ascii=False, separators=(",", ":"))

@@ -1,0 +1,78 @@
+"""Validation of schedules."""
+
+from __future__ import annotations
+
+import re
+from datetime import UTC, datetime
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+
+from cronsim import CronSim, CronSimError
+
+from flowctl.model.networks.cron import NICKNAMES, standard_cron
+from flowctl.model.networks.schedule import Schedule
+from flowctl.recipe.syntax.diagnostics import Notes
+
+_RANGES = {
+    "second": "within 0 to 59",
+    "minute": "within 0 to 59",
+    "hour": "within 0 to 23",
+    "day-of-month": "a day that these months have (1 to 31, L, LW)",
+    "month": "within 1 to 12 or JAN to DEC",
+    "day-of-week": "within 0 to 7 or SUN to SAT",
+}
+_SOME_DAY = datetime(2000, 1, 1, tzinfo=UTC)
+
+
+def check_schedule(path: str, schedule: Schedule, notes: Notes) -> None:
+    """Report problems of a schedule; `path` is that of its socket."""
+    given = [key for key in ("cron", "every", "at") if getattr(schedule, key)]
+    if len(given) > 1:
+        notes.add(path, f"{' and '.join(given)} cannot be combined", "keep one of them")
+    if schedule.cron and (why := cron_problem(schedule.cron)):
+        notes.add(f"{path}.cron", f'invalid cron expression "{schedule.cron}": {why}')
+    if not _is_zone(schedule.timezone):
+        message = f'there is no time zone "{schedule.timezone}"'
+        notes.add(f"{path}.timezone", message, "such as UTC or Europe/Berlin")
+
+
+def cron_problem(cron: str) -> str:
+    """Return the reason why a cron expression is invalid, or an empty text.
+
+    >>> cron_problem("61 * * * *")
+    'its minute "61" is not within 0 to 59'
+    """
+    standard = standard_cron(cron)
+    fields = standard.split()
+    if standard.lstrip().startswith("@"):
+        return f"the names are {', '.join(NICKNAMES)}; for an interval use every"
+    if len(fields) not in {5, 6}:
+        return f"it has {len(fields)} fields, not five (minute hour day month weekday)"
+    try:
+        CronSim(standard, _SOME_DAY)
+    except CronSimError as error:
+        return _bad_field(str(error), cron.split())
+    except (ValueError, RecursionError) as error:
+        return str(error)
+    return ""
+
+
+def _bad_field(reason: str, fields: list[str]) -> str:
+    name = reason.removeprefix("Bad ")
+    if name not in _RANGES:
+        return reason[:1].lower() + reason[1:]
+    index = list(_RANGES).index(name) - (len(fields) == 5)
+    if "?" in fields[index]:
+        return f'its {name} is "{fields[index]}", but ? can only replace a whole day or weekday'
+    if re.search(r"/(?!0*[1-9]\d*(,|$))", fields[index]):
+        return f'the step of its {name} "{fields[index]}" is not a number from 1'
+    return f'its {name} "{fields[index]}" is not {_RANGES[name]}'
+
+
+def _is_zone(name: str) -> bool:
+    """Look up a time zone in Python's database."""
+    if name == "UTC":
+        return True
+    try:
+        return bool(ZoneInfo(name).key)
+    except (ZoneInfoNotFoundError, ValueError, OSError):
+        return False

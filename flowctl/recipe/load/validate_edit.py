@@ -1,0 +1,70 @@
+"""Validation of a network after an edit: only the objects that the edit changed are read again. Pure."""
+
+from __future__ import annotations
+
+from msgspec import json, structs
+
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.recipe.load.build import build, in_order
+from flowctl.recipe.load.canvases import leaving
+from flowctl.recipe.load.check import check
+from flowctl.recipe.load.dump import recipe_values
+from flowctl.recipe.load.parse import DEEPEST, LARGEST, MOST_NODES
+from flowctl.recipe.load.read import read as read_by
+from flowctl.recipe.load.tasks import Read
+from flowctl.recipe.load.validate import tree_of, validate
+from flowctl.recipe.syntax.diagnostics import Notes
+from flowctl.recipe.syntax.schema import RECIPE
+
+
+def validate_edit(
+    present: NetworkSpec, target: NetworkSpec, *, source: str, read: Read | None = None
+) -> NetworkSpec:
+    """Return `target` as `validate` does, but faster; `present` is the valid network before the edit.
+
+    Raises:
+        RecipeError: the network is invalid. The problems have paths, but no lines.
+    """
+    notes = Notes()
+    found = _checked(present, target, notes, read)
+    if found is None or notes.problems:  # the whole recipe has the paths of the problems
+        return validate(target, source=source, read=read)
+    return found
+
+
+def _checked(
+    present: NetworkSpec, target: NetworkSpec, notes: Notes, read: Read | None
+) -> NetworkSpec | None:
+    known = {processor.name: processor for processor in present.processors}
+    plugs = frozenset(present.plugs)
+    kept = tuple(plug for plug in target.plugs if plug in plugs)
+    edited = structs.replace(
+        target,
+        processors=tuple(item for item in target.processors if known.get(item.name) != item),
+        plugs=tuple(plug for plug in target.plugs if plug not in plugs),
+    )
+    if _may_be_too_long(target):
+        return None
+    tree = tree_of(recipe_values(edited))
+    if tree.depth > DEEPEST:
+        return None
+    values = read_by(RECIPE, tree, "", notes)
+    if values is None:
+        return None
+    built = build(values, "", notes).spec
+    changed = {processor.name: processor for processor in built.processors}
+    processors = tuple(changed.get(item.name, item) for item in target.processors)
+    whole = structs.replace(
+        built,
+        processors=processors,
+        plugs=tuple(leaving(processors, plug) for plug in (*kept, *built.plugs)),
+        comments=target.comments,
+    )
+    check(whole, notes, read=read)
+    return in_order(whole)
+
+
+def _may_be_too_long(spec: NetworkSpec) -> bool:
+    """Return whether the recipe of a network may exceed a limit: it is shorter than all fields as JSON."""
+    text = json.encode(spec)
+    return len(text) > LARGEST or 2 * text.count(b":") + text.count(b",") > MOST_NODES

@@ -1,0 +1,200 @@
+"""Validation of plugs: ends, duplicates, names, cycles and gathers."""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from flowctl.model.networks.embedding import owner
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec
+from flowctl.model.networks.limits import QueueLimits
+from flowctl.model.networks.naming import (
+    dead_queue,
+    leaves_network,
+    links_networks,
+    plug_name,
+    socket_queue,
+    target_place,
+)
+from flowctl.recipe.syntax.diagnostics import Notes
+
+LONGEST_QUEUE = 240
+"""Maximum length of a queue name; brokers allow 255, including the suffix of dead letters."""
+_MOST_CYCLES = 20
+_LONGEST_TRAIL = 16
+
+Placed = Sequence[tuple[str, PlugSpec]]
+"""Plugs with their paths in the recipe."""
+
+
+def check_wiring(spec: NetworkSpec, placed: Placed, notes: Notes) -> None:
+    """Report invalid plugs."""
+    sockets = {f"{p.name}.{s.name}": None for p in spec.processors for s in p.sockets}
+    # `embedding` checks the sockets of other networks, and the ways through them.
+    networks = {processor.name for processor in spec.processors if processor.network}
+    ends = (end for _, plug in placed for end in (plug.source, plug.target, plug.gather))
+    sockets |= {end: None for end in ends if owner(end) in networks}
+    whole = [(path, plug) for path, plug in placed if _has_ends(path, plug, sockets, notes)]
+    _check_repeats(whole, notes)
+    _check_queues(spec, placed, notes)
+    if not networks:
+        _check_gathers(whole, sockets, notes)
+    _check_cycles(whole, notes)
+
+
+def _has_ends(path: str, plug: PlugSpec, sockets: Mapping[str, None], notes: Notes) -> bool:
+    """Report missing ends, and plugs from a socket to itself."""
+    missing = [
+        (key, end)
+        for key, end in (("from", plug.source), ("to", plug.target))
+        if end not in sockets and "/" not in end
+    ]
+    if links_networks(plug):
+        _check_link(path, plug, notes)
+    for key, end in missing:
+        _complain_of_missing(f"{path}.{key}", end, sockets, notes)
+    if plug.source == plug.target and not missing:
+        notes.add(path, f"{plug.source} cannot send to itself", "add a socket in between")
+    return not missing and plug.source != plug.target
+
+
+def _check_link(path: str, plug: PlugSpec, notes: Notes) -> None:
+    """Report what a plug between networks cannot be."""
+    if "/" in plug.source and leaves_network(plug):
+        message = "both ends are in other networks"
+        notes.add(path, message, "write the plug into the recipe of one of them")
+    if plug.gather:
+        message = "values of another network cannot be gathered"
+        notes.add(f"{path}.gather", message, "gather them in their network")
+    if leaves_network(plug) and plug.queue != QueueLimits():
+        network, _ = target_place("", plug)
+        message = f"the messages go to the queue of {plug.target}"
+        notes.add(f"{path}.queue", message, f"write its limits in the recipe of {network}")
+
+
+def _complain_of_missing(path: str, end: str, sockets: Mapping[str, None], notes: Notes) -> None:
+    processor = end.partition(".")[0]
+    if near := notes.near(end, sockets):
+        hint = f'did you mean "{near}"?'
+    else:
+        mine = [socket for socket in sockets if socket.startswith(f"{processor}.")]
+        hint = f"{processor} has {', '.join(mine[:12])}" if mine else _NO_SOCKETS
+    notes.add(path, f'there is no socket "{end}"', hint)
+
+
+_NO_SOCKETS = "sockets are written under `sockets` of their processor"
+
+
+def _check_repeats(placed: Placed, notes: Notes) -> None:
+    seen = defaultdict[tuple[str, ...], dict[str, str]](dict)
+    for path, plug in placed:
+        others = seen[_edge(plug)]
+        # A function can write to each of several plugs between the same sockets, by their names.
+        is_distinct = plug.name and not {"", plug.name} & others.keys()
+        if others and not is_distinct:
+            first = others.get(plug.name) or next(iter(others.values()))
+            what = f"{plug.source} -> {plug.target}" + (plug.argument and f".{plug.argument}")
+            notes.add(path, f"the plug {what} is a duplicate of {first}", "remove one of them")
+        others.setdefault(plug.name, path)
+
+
+def _edge(plug: PlugSpec) -> tuple[str, ...]:
+    """Return what distinguishes two plugs; a router may send several routes to the same socket."""
+    return plug.source, plug.target, plug.argument, plug.kind, plug.route
+
+
+def _check_queues(spec: NetworkSpec, placed: Placed, notes: Notes) -> None:
+    """Report plugs whose queue has the name of another queue."""
+    owners: dict[str, str] = {}
+    for processor in spec.processors:
+        for socket in processor.sockets:
+            queue = socket_queue(spec.name, processor.name, socket.name)
+            owners[queue] = owners[dead_queue(queue)] = f"socket {processor.name}.{socket.name}"
+    edges = set()
+    for path, plug in placed:
+        queue = f"{spec.name}.{plug_name(plug)}"
+        owner = owners.setdefault(queue, "another plug")
+        edge = (*_edge(plug), plug.name)
+        if (queue in edges or owner.startswith("socket")) and edge not in edges:
+            notes.add(path, f'the name "{plug_name(plug)}" is already used by {owner}', _RENAME)
+        if len(queue) > LONGEST_QUEUE:
+            notes.add(path, f"its queue name would have {len(queue)} characters", _RENAME)
+        edges |= {queue, edge}
+
+
+_RENAME = "give the plug a different `name`"
+
+
+def _check_gathers(placed: Placed, sockets: Mapping[str, None], notes: Notes) -> None:
+    feeding = defaultdict[str, set[str]](set)
+    for _, plug in placed:
+        feeding[plug.target].add(plug.source)
+    for path, plug in placed:
+        if not plug.gather:
+            continue
+        if plug.gather not in sockets:
+            _complain_of_missing(f"{path}.gather", plug.gather, sockets, notes)
+        elif plug.gather not in reach(plug.source, feeding):
+            message = f"nothing flows from {plug.gather} to {plug.source}"
+            notes.add(f"{path}.gather", message, "gather names a socket upstream of `from`")
+
+
+def reach(start: str, edges: Mapping[str, Iterable[str]]) -> set[str]:
+    """Return everything that edges lead to from a start, which is included."""
+    seen, waiting = {start}, deque([start])
+    while waiting:
+        fresh = set(edges.get(waiting.popleft(), ())) - seen
+        seen |= fresh
+        waiting.extend(fresh)
+    return seen
+
+
+def _check_cycles(placed: Placed, notes: Notes) -> None:
+    edges = defaultdict[str, dict[str, str]](dict)
+    for path, plug in placed:
+        if not plug.allow_cycle:
+            edges[plug.source].setdefault(plug.target, path)
+    for cycle in cycles(edges):
+        closing = edges[cycle[-2]][cycle[-1]]
+        remedy = "write `allow_cycle: true` on one of these plugs to allow it"
+        notes.add(closing, f"a cycle: {_trail(cycle)}", remedy)
+
+
+def _trail(cycle: list[str]) -> str:
+    left_out = len(cycle) - _LONGEST_TRAIL
+    if left_out > 0:
+        cycle = [*cycle[:-2][: _LONGEST_TRAIL - 2], f"({left_out} more)", *cycle[-2:]]
+    return " -> ".join(cycle)
+
+
+def cycles(edges: Mapping[str, Mapping[str, object]]) -> list[list[str]]:
+    """Return at most twenty cycles; without the last plug of each there are none.
+
+    >>> cycles({"a": {"b": 1}, "b": {"c": 1}, "c": {"a": 1}})
+    [['a', 'b', 'c', 'a']]
+    """
+    found: list[list[str]] = []
+    done: set[str] = set()
+    for start in edges:
+        if start not in done and len(found) < _MOST_CYCLES:
+            found.extend(_from(start, edges, done))
+    return found[:_MOST_CYCLES]
+
+
+def _from(
+    start: str, edges: Mapping[str, Mapping[str, object]], done: set[str]
+) -> Iterator[list[str]]:
+    """Search depth-first without recursion; a plug back to the current path closes a cycle."""
+    trail = {start: None}
+    waiting = [iter(edges.get(start, ()))]
+    while waiting:
+        node = next(waiting[-1], None)
+        if node is None:
+            waiting.pop()
+            done.add(trail.popitem()[0])
+        elif node in trail:
+            names = list(trail)
+            yield [*names[names.index(node) :], node]
+        elif node not in done:
+            trail[node] = None
+            waiting.append(iter(edges.get(node, ())))

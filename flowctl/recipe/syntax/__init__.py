@@ -1,0 +1,1 @@
+"""The grammar of recipes: keys, scalars, units and expressions, and their diagnostics."""

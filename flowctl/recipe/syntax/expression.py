@@ -1,0 +1,277 @@
+"""Canvases in one line: `parse.rows | [price.total, price.least(limit=3)] | store.save` (pure).
+
+The grammar is that of Python expressions, read by its parser and never evaluated:
+
+- `a.x | b.y` is a pipeline, `[a.x, b.y]` a parallel
+- `pipeline(...)`, `parallel(...)`, `funnel([...], c.z)` and `segment(a.x, 100)` are as in
+  Python, also with `errors="keep"`
+- `a.x(limit=3)` gives an argument, `a.x(5)` replaces the input with 5
+- a name that is not valid in Python may be quoted: `"odd-name.rows"`, `"other/parse.rows"`
+"""
+
+from __future__ import annotations
+
+import ast
+import json
+import re
+from collections.abc import Callable, Sequence
+from keyword import iskeyword
+from typing import Any
+
+from flowctl.errors import InvalidInput
+from flowctl.model.calls.canvas import Funnel, Node, Parallel, Pipeline, Segment, Step
+
+_ADDRESS = re.compile(r"([\w-]+/)?[A-Za-z][\w-]*\.[A-Za-z][\w-]*", re.ASCII)
+_NAMES = re.compile(
+    rf"""\"(?:\\.|[^\"\\])*\"|'(?:\\.|[^'\\])*'|(?<![\w.-]){_ADDRESS.pattern}""", re.ASCII
+)
+"""Texts in quotes, and addresses of sockets."""
+_LOOKS_SO = re.compile(r"[|(\[,]")
+_CONSTANTS = {"true": True, "false": False, "null": None}
+_KEEP = {"keep": True, "stop": False}
+_LONGEST = 100_000
+
+
+def is_expression(text: str) -> bool:
+    """Return whether a text is a canvas rather than the name of a socket.
+
+    >>> is_expression("a.x | b.y"), is_expression("[a.x]"), is_expression("shop/a.x")
+    (True, True, False)
+    """
+    return bool(_LOOKS_SO.search(text))
+
+
+def read(text: str) -> Node:
+    """Return the tree of an expression.
+
+    >>> read("a.x | b.y(2)")
+    Pipeline(steps=(Step(socket='a.x', args='', named=''), Step(socket='b.y', args='[2]', named='')))
+
+    Raises:
+        InvalidInput: it is none; the message says where.
+    """
+    if len(text) > _LONGEST:
+        raise InvalidInput("this canvas is too long for one line", remedy="build it in Python")
+    quoted, quotes = _quoted(text.replace("\n", " ").strip())
+    try:
+        return _node(ast.parse(quoted, mode="eval").body)
+    except (SyntaxError, ValueError, RecursionError, MemoryError) as error:
+        place = getattr(error, "offset", None)
+        where = f", at character {place - sum(at < place for at in quotes)}" if place else ""
+        said = getattr(error, "msg", None) or str(error)
+        raise InvalidInput(f"invalid canvas: {said}{where}", remedy=_REMEDY) from error
+
+
+def _quoted(text: str) -> tuple[str, list[int]]:
+    """Return the text with quotes around names that are not valid in Python, and their positions."""
+    made, quotes, seen = "", [], 0
+    for found in _NAMES.finditer(text):
+        made, seen, name = made + text[seen : found.start()], found.end(), found.group()
+        if name[0] in "\"'" or _is_plain(name):
+            made += name
+        else:
+            quotes += [len(made) + 1, len(made) + len(name) + 2]
+            made += f'"{name}"'
+    return made + text[seen:], quotes
+
+
+_REMEDY = 'write for example "a.x | [b.y, c.z]"; see Canvas in docs/flows.md'
+
+
+def _node(found: ast.expr) -> Node:
+    if isinstance(found, ast.BinOp) and isinstance(found.op, ast.BitOr):
+        return Pipeline(steps=tuple(_chain(found)))
+    if isinstance(found, ast.List | ast.Tuple):
+        return Parallel(branches=_nodes(found.elts))
+    if isinstance(found, ast.Call):
+        return _call(found)
+    return Step(socket=_socket(found))
+
+
+def _chain(found: ast.expr) -> list[Node]:
+    """Return the steps of `a | b | c`, which Python reads as `(a | b) | c`."""
+    steps: list[Node] = []
+    while isinstance(found, ast.BinOp) and isinstance(found.op, ast.BitOr):
+        steps.append(_node(found.right))
+        found = found.left
+    return [_node(found), *reversed(steps)]
+
+
+def _nodes(found: Sequence[ast.expr]) -> tuple[Node, ...]:
+    return tuple(_node(node) for node in found)
+
+
+def _socket(found: ast.expr) -> str:
+    name = found.value if isinstance(found, ast.Constant) else ast.unparse(found)
+    if isinstance(name, str) and _ADDRESS.fullmatch(name):
+        return name
+    raise _wrong(found, f"{ast.unparse(found)} is not a socket: write processor.socket")
+
+
+def _wrong(found: ast.AST, said: str) -> SyntaxError:
+    error = SyntaxError(said)
+    error.offset = getattr(found, "col_offset", 0) + 1
+    return error
+
+
+def _call(found: ast.Call) -> Node:
+    name = found.func.id if isinstance(found.func, ast.Name) else ""
+    if name in _PATTERNS:
+        return _PATTERNS[name](found)
+    named = {_name(keyword): _value(keyword.value) for keyword in found.keywords}
+    args = [_value(argument) for argument in found.args]
+    return Step(
+        socket=_socket(found.func),
+        args=_json(args) if args else "",
+        named=_json(named) if named else "",
+    )
+
+
+def _json(value: object) -> str:
+    return json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+
+
+def _name(keyword: ast.keyword) -> str:
+    if keyword.arg is None:
+        raise _wrong(keyword.value, "** is not supported: write each argument as NAME=VALUE")
+    return keyword.arg
+
+
+def _value(found: ast.expr) -> Any:
+    """Return a JSON value, written as in Python or in JSON."""
+    if isinstance(found, ast.Name) and found.id in _CONSTANTS:
+        return _CONSTANTS[found.id]
+    if isinstance(found, ast.List | ast.Tuple):
+        return [_value(elt) for elt in found.elts]
+    if isinstance(found, ast.Dict):
+        return {_key(k, found): _value(v) for k, v in zip(found.keys, found.values, strict=True)}
+    try:
+        value = ast.literal_eval(found)
+    except ValueError:
+        value = ...
+    if isinstance(value, str | int | float) or value is None:
+        return value
+    raise _wrong(found, f"{ast.unparse(found)} is not a JSON value")
+
+
+def _key(found: ast.expr | None, whole: ast.expr) -> str:
+    if isinstance(found, ast.Constant) and isinstance(found.value, str):
+        return found.value
+    raise _wrong(found or whole, "keys in JSON must be text in quotes")
+
+
+def _options(found: ast.Call, *known: str) -> dict[str, ast.expr]:
+    given = {_name(keyword): keyword.value for keyword in found.keywords}
+    for name, value in given.items():
+        if name not in known:
+            said = f'unknown option "{name}"' + (f"; use {', '.join(known)}" if known else "")
+            raise _wrong(value, said)
+    return given
+
+
+def _keep(given: dict[str, ast.expr]) -> bool:
+    if "errors" not in given:
+        return False
+    value = _value(given["errors"])
+    if value not in _KEEP:
+        raise _wrong(given["errors"], 'errors is "stop" or "keep"')
+    return _KEEP[value]
+
+
+def _pipeline(found: ast.Call) -> Node:
+    _options(found)
+    return Pipeline(steps=_flat(found.args))
+
+
+def _parallel(found: ast.Call) -> Node:
+    given = _options(found, "errors")
+    return Parallel(branches=_flat(found.args), keep=_keep(given))
+
+
+def _flat(found: Sequence[ast.expr]) -> tuple[Node, ...]:
+    """Return nodes given as separate arguments, or as one list."""
+    if len(found) == 1 and isinstance(found[0], ast.List | ast.Tuple):
+        return _nodes(found[0].elts)
+    return _nodes(found)
+
+
+def _funnel(found: ast.Call) -> Node:
+    given = _options(found, "final", "errors")
+    branches = list(found.args)
+    if (final := given.get("final")) is None:
+        if len(branches) < 2:
+            raise _wrong(found, "a funnel needs `final`: funnel([a.x, b.y], c.z)")
+        final = branches.pop()
+    return Funnel(branches=_flat(branches), final=_node(final), keep=_keep(given))
+
+
+def _segment(found: ast.Call) -> Node:
+    given = _options(found, "size", "errors")
+    values = [*found.args, *([given["size"]] if "size" in given else [])]
+    size = _value(values[1]) if len(values) == 2 else None
+    if type(size) is not int or size < 1:
+        raise _wrong(found, "a segment takes a step and the size of a chunk: segment(a.x, 100)")
+    return Segment(step=_node(values[0]), size=size, keep=_keep(given))
+
+
+_PATTERNS: dict[str, Callable[[ast.Call], Node]] = {
+    "pipeline": _pipeline,
+    "parallel": _parallel,
+    "funnel": _funnel,
+    "chord": _funnel,
+    "segment": _segment,
+}
+
+
+def write(node: Node) -> str:
+    """Return the expression of a tree.
+
+    >>> write(read("a.x|[b.y,segment(c.z,3,errors='keep')]"))
+    'a.x | [b.y, segment(c.z, 3, errors="keep")]'
+    """
+    if isinstance(node, Step):
+        return _written_step(node)
+    if isinstance(node, Pipeline):
+        return _written_pipeline(node)
+    keep = ', errors="keep"' if node.keep else ""
+    if isinstance(node, Segment):
+        return f"segment({write(node.step)}, {node.size}{keep})"
+    branches = f"[{', '.join(map(write, node.branches))}]"
+    if isinstance(node, Funnel):
+        return f"funnel({branches}, {write(node.final)}{keep})"
+    return f"parallel({branches}{keep})" if keep else branches
+
+
+def _written_pipeline(node: Pipeline) -> str:
+    inner = [*map(_inner, node.steps)]
+    if len(inner) < 2:  # a list alone would be read as the list of steps
+        return f"pipeline({f'[{inner[0]}]' if inner and inner[0][:1] == '[' else ''.join(inner)})"
+    first = node.steps[0]
+    if isinstance(first, Pipeline) and len(first.steps) > 1:
+        # Python reads `(a | b) | c` as `a | b | c`.
+        inner[0] = f"pipeline({', '.join(map(_inner, first.steps))})"
+    return " | ".join(inner)
+
+
+def _inner(node: Node) -> str:
+    text = write(node)
+    return f"({text})" if isinstance(node, Pipeline) and len(node.steps) > 1 else text
+
+
+def _written_step(step: Step) -> str:
+    name = step.socket
+    args = [_literal(load) for load in (json.loads(step.args) if step.args else [])]
+    named = json.loads(step.named) if step.named else {}
+    given = [*args, *(f"{key}={_literal(value)}" for key, value in named.items())]
+    return (name if _is_plain(name) else json.dumps(name)) + (
+        f"({', '.join(given)})" if given else ""
+    )
+
+
+def _is_plain(name: str) -> bool:
+    """Return whether the address of a socket is valid in Python."""
+    return all(part.isidentifier() and not iskeyword(part) for part in name.split("."))
+
+
+def _literal(value: object) -> str:
+    return json.dumps(value, ensure_ascii=False)

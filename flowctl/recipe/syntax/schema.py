@@ -1,0 +1,158 @@
+"""The grammar of recipes as tables of keys with their types, defaults and descriptions.
+
+The parser uses these tables, and `describe` converts them to a JSON Schema for editors and
+`flowctl explain`. Rules across keys (plugs to unknown sockets, cycles) are in `check`.
+"""
+
+from __future__ import annotations
+
+from flowctl.model.calls.canvas import CanvasKeys
+from flowctl.model.networks.flow import (
+    AgentSpec,
+    DeploymentSpec,
+    PlugSpec,
+    ProcessorSpec,
+    SocketSpec,
+)
+from flowctl.model.networks.schedule import Schedule
+from flowctl.recipe.syntax import kinds, scalars
+from flowctl.recipe.syntax.kinds import Anything, Forms, Json, Key, ListOf, MapOf, Record, Variants
+from flowctl.recipe.syntax.struct_keys import keys
+
+_MODULE = Key(
+    "module",
+    scalars.MODULE,
+    "Module with the functions, or a class as module:Class.",
+    required=True,
+)
+
+GIT = Record(
+    "code in a git repository",
+    (
+        Key("git", scalars.URL, "URL of the repository: https, ssh, file or user@host:path.", True),
+        Key("ref", scalars.REF, "Branch, tag or commit.", default="the default branch"),
+        Key(
+            "commit",
+            scalars.COMMIT,
+            "Commit to run.",
+            default="the latest of ref when it is applied",
+        ),
+        Key("path", scalars.INNER_PATH, "Folder of the repository that contains the code."),
+        _MODULE,
+    ),
+)
+CODE = Record(
+    "code in the recipe itself",
+    (
+        Key("code", scalars.SOME_TEXT, "Source code of the module.", True),
+        Key("module", scalars.MODULE, "Name of the module.", default="the processor's name"),
+    ),
+)
+COMMAND = Record(
+    "a program that reads and writes one JSON line per call",
+    (
+        Key(
+            "command",
+            Forms(scalars.COMMAND, ListOf(scalars.TEXT)),
+            "Command line of the program.",
+            True,
+        ),
+        Key("path", scalars.FOLDER, "Working directory, relative to the recipe."),
+    ),
+)
+PATH = Record(
+    "code in a folder of the host",
+    (
+        Key(
+            "path",
+            scalars.FOLDER,
+            "Folder to add to the import path, relative to the recipe.",
+            True,
+        ),
+        _MODULE,
+    ),
+)
+SOURCE = Variants(
+    "the source of the code",
+    (("git", GIT), ("code", CODE), ("command", COMMAND), ("path", PATH)),
+)
+
+ARGUMENT = Record(
+    "an argument",
+    (Key("schema", Anything(), "JSON Schema of the value."),),
+)
+_task, _join, _queue, _wait, _routes = keys(SocketSpec)
+SOCKET_KEYS = (
+    _task,
+    *keys(Schedule),
+    _join,
+    _wait,
+    _routes,
+    Key("arguments", MapOf(scalars.ARGUMENT, ARGUMENT), "Schemas of the arguments, by name."),
+    Key("schema", Anything(), "JSON Schema of the input."),
+    Key("json", Anything(), "data: the object as JSON."),
+    Key("csv", scalars.SOME_TEXT, "data: the object as CSV text with a header row."),
+    Key("url", scalars.WEB, "data: URL to fetch the object from."),
+    _queue,
+)
+SOCKET = Forms(scalars.SOCKET, Record("a socket", SOCKET_KEYS))
+_type, *_settings = keys(ProcessorSpec)
+PROCESSOR = Record(
+    "a processor",
+    (
+        _type,
+        Key("source", SOURCE, "Source of the code; optional for types that need no functions."),
+        *keys(CanvasKeys),
+        *_settings,
+        Key("sockets", MapOf(scalars.NAMED, SOCKET), "Sockets, by name."),
+    ),
+    either=("source", "type", "network"),
+)
+PLUG = Forms(scalars.PLUG, Record("a plug", keys(PlugSpec)))
+_hostname, _slots, _labels, _user, _key, *_others = keys(AgentSpec)
+AGENT = Record(
+    "an agent",
+    (
+        _hostname,
+        _slots,
+        _labels,
+        Key("ssh", Record("SSH access to a host", (_user, _key)), "SSH access to the host."),
+        *_others,
+    ),
+)
+_processor, _agent, _concurrency = keys(DeploymentSpec)
+DEPLOYMENT = Record(
+    "a pinned deployment",
+    (
+        _processor,
+        _agent,
+        Key("hostname", scalars.HOST, "Host to run on, instead of agent."),
+        _concurrency,
+    ),
+)
+RECIPE = Record(
+    "a flowctl recipe",
+    (
+        Key("version", scalars.VERSION, "Version of the recipe format.", default="1"),
+        Key("network", scalars.NAMED, "Name of the network.", True),
+        Key(
+            "strategy",
+            scalars.choice("balanced", "efficient"),
+            "Spread workers over the agents (balanced), or fill one agent after the other (efficient).",
+            default="balanced",
+        ),
+        Key("description", scalars.DESCRIPTION, "Description of the network."),
+        Key("run_as", scalars.USER, "User of the host for processors that declare none."),
+        Key("processors", MapOf(scalars.NAMED, PROCESSOR), "Processors, by name."),
+        Key("plugs", ListOf(PLUG), "Connections between sockets."),
+        Key("agents", MapOf(scalars.HOST, AGENT), "Agents, by name."),
+        Key("nodes", MapOf(scalars.HOST, AGENT), "Same as agents."),
+        Key("deployments", MapOf(scalars.HOST, DEPLOYMENT), "Pinned deployments, by name."),
+    ),
+)
+
+
+def describe() -> Json:
+    """Return the JSON Schema of a recipe."""
+    draft = "https://json-schema.org/draft/2020-12/schema"
+    return {"$schema": draft, **kinds.describe(RECIPE)}

@@ -1,0 +1,139 @@
+"""Recipe keys of the fields that structs of the model declare: their grammar, and values in both directions."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from enum import Enum
+from functools import cache
+from typing import Any, TypeVar, get_args, get_origin
+
+from msgspec import NODEFAULT, Struct
+
+from flowctl.model.declarations import DeclaredField, declared_fields
+from flowctl.model.networks.container import Container
+from flowctl.model.networks.flow import Join
+from flowctl.model.networks.limits import QueueLimits, Rate, Retry, Scale
+from flowctl.model.networks.reservations import Reservation
+from flowctl.model.networks.secret import SecretReference
+from flowctl.recipe.syntax import scalars
+from flowctl.recipe.syntax.kinds import Anything, Forms, Key, Kind, ListOf, MapOf, Plain, Record
+
+S = TypeVar("S", bound=Struct)
+_RECORDS: dict[Any, tuple[str, Plain | None]] = {
+    Scale: ("autoscaling", None),
+    Retry: ("retries", scalars.RETRY),
+    Rate: ("a rate limit", scalars.RATE),
+    Join: ("how values for several arguments are combined", scalars.JOIN),
+    QueueLimits: ("limits of a queue", None),
+    Container: ("a container", scalars.CONTAINER),
+    Reservation: ("what each executor reserves", None),
+    SecretReference: ("a secret", scalars.TEXT),
+}
+"""The title and the short form of each struct that is the value of a key."""
+_FORMATS = {str: scalars.TEXT, bool: scalars.BOOLEAN, float: scalars.DURATION}
+
+
+@cache
+def keys(struct: type[Struct]) -> tuple[Key, ...]:
+    """Return the grammar of the keys that the fields of a struct declare."""
+    return tuple(_key(field) for field in declared_fields(struct))
+
+
+def _key(field: DeclaredField) -> Key:
+    kind, is_required = _kind(field), field.default is NODEFAULT
+    default = field.key.default or ("" if is_required else _in_words(kind, field.default))
+    return Key(field.key.name, kind, field.key.help, is_required, default)
+
+
+def _kind(field: DeclaredField) -> Kind:
+    names = field.key.format.upper().split()
+    formats: list[Plain] = [getattr(scalars, name) for name in names]
+    if get_origin(field.type) is tuple:
+        return ListOf(*formats)
+    if get_origin(field.type) is dict:
+        record = _record_in(field)
+        values = formats[1] if formats[1:] else _record(record) if record else scalars.TEXT
+        return MapOf(formats[0], values)
+    if field.type in _RECORDS:
+        return _record(field.type)
+    if issubclass(field.type, Enum):
+        return scalars.choice(*field.type)
+    if formats:
+        return formats[0]
+    is_whole = field.type is int
+    return scalars.whole(field.key.least, field.key.most) if is_whole else _FORMATS[field.type]
+
+
+def _record(struct: Any) -> Kind:
+    title, short = _RECORDS[struct]
+    record = Record(title, keys(struct))
+    return Forms(short, record) if short else record
+
+
+def _record_in(field: DeclaredField) -> Any:
+    """Return the struct that the values of a dict may be instead of text; None if there is none."""
+    _key, value = get_args(field.type)
+    return next((part for part in get_args(value) if part in _RECORDS), None)
+
+
+def _in_words(kind: Kind, default: Any) -> str:
+    """Return the default of a key for people; an empty value, or no time at all, has none."""
+    if isinstance(default, bool):
+        return str(default).lower() if kind is scalars.BOOLEAN else ""
+    if isinstance(default, float | str):
+        return str(kind.write(default) if isinstance(kind, Plain) else default) if default else ""
+    return str(default) if isinstance(default, int) else ""
+
+
+def construct(struct: type[S], values: Mapping[str, Any], **others: Any) -> S:
+    """Return a struct from the values that `read` returned for its keys.
+
+    `others` are fields without a key, or with a value that depends on more than their key.
+    """
+    found = {
+        field.name: _value(field, values[field.key.name])
+        for field in declared_fields(struct)
+        if field.key.name in values
+    }
+    return struct(**{**found, **others})
+
+
+def _value(field: DeclaredField, value: Any) -> Any:
+    """Return the value of a field; invalid parts, which `read` has reported, are left out."""
+    if isinstance(value, tuple):
+        return tuple(item for item in value if item is not None)
+    if get_origin(field.type) is dict:
+        struct = _record_in(field)
+        return {
+            name: _constructed(struct, item, None) if isinstance(item, dict) else item
+            for name, item in value.items()
+        }
+    if field.type in _RECORDS:
+        return _constructed(field.type, value, field.default)
+    return type(field.default)(value) if isinstance(field.default, Enum) else value
+
+
+def _constructed(struct: Any, value: Mapping[str, Any], default: Any) -> Any:
+    """Return a struct, or the default if a required key is missing."""
+    required = {key.name for key in keys(struct) if key.required}
+    return construct(struct, value) if required <= value.keys() else default
+
+
+def written(struct: Struct, **defaults: Any) -> dict[str, Any]:
+    """Return the keys of a struct whose values are not the default, with values as recipes have them.
+
+    `defaults` replace those of the fields. A struct within it stays one.
+    """
+    found = {}
+    for field, key in zip(declared_fields(type(struct)), keys(type(struct)), strict=True):
+        value = getattr(struct, field.name)
+        if value != defaults.get(field.name, field.default):
+            found[key.name] = _text(key.kind, value)
+    return found
+
+
+def _text(kind: Kind, value: Any) -> Any:
+    if isinstance(kind, Anything):
+        return json.loads(value)
+    return kind.write(value) if isinstance(kind, Plain) else value

@@ -1,0 +1,75 @@
+"""Explanations of YAML errors that name their cause."""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from typing import NamedTuple
+
+from flowctl.recipe.syntax.document import Position
+
+BLANK = "[\u00a0\u1680\u2000-\u200b\u202f\u205f\u2060\u3000\ufeff]"
+"""Characters that look like a space, or are invisible, but are letters in YAML."""
+_BEFORE = 3
+"""Number of lines before an error in which its cause is searched."""
+_AFTER_COLON = re.compile(rf"""^[ -]*[\w."'-]+:({BLANK})""")
+_INDENT = re.compile(rf"^[ -]*({BLANK})")
+_IN_KEY = re.compile(rf"^({BLANK})|:({BLANK})|({BLANK})$")
+
+
+class Mistake(NamedTuple):
+    """A problem with its position and remedy."""
+
+    message: str
+    place: Position
+    remedy: str = ""
+
+
+def blank_in_key(key: str) -> str:
+    """Return the problem of an unquoted key with such a character.
+
+    >>> blank_in_key("price:\\u00a012")
+    'a no-break space (U+00A0) stands where a space must'
+    """
+    found = _IN_KEY.search(key)
+    return _complaint(found[0].strip(":")) if found else ""
+
+
+def blank_after_colon(text: str) -> str:
+    """Return the problem of an unquoted text that should be `key: value`."""
+    found = _AFTER_COLON.match(text)
+    return _complaint(found[1]) if found else ""
+
+
+def misplaced_blank(text: str, first: int = 1, last: int | None = None) -> Mistake | None:
+    """Find such a character in the syntax of some lines."""
+    for number, line in enumerate(text.splitlines()[first - 1 : last], first):
+        if found := _AFTER_COLON.match(line) or _INDENT.match(line):
+            place = Position(number, found.start(1) + 1)
+            return Mistake(_complaint(found[1]), place, "type a plain space")
+    return None
+
+
+def explained(
+    problem: str, context: str, begun: Position | None, place: Position, text: str
+) -> Mistake:
+    """Return the explanation of an error of the YAML library; `begun` is the position of its context."""
+    lines = text.splitlines()
+    line = lines[place.line - 1] if place.line <= len(lines) else ""
+    if line.lstrip().startswith("```"):
+        return Mistake(
+            "a Markdown fence is not YAML", place, "remove the lines that begin with ```"
+        )
+    if "\t" in line[: len(line) - len(line.lstrip())] or "'\\t'" in problem:
+        return Mistake("tabs cannot be used for indentation", place, "use spaces")
+    # YAML reads the text after such a character as a continuation, until a line is invalid.
+    if found := misplaced_blank(text, max(1, place.line - _BEFORE), place.line):
+        return found
+    if context and begun and begun.line != place.line:
+        context += f" that begins in line {begun.line}"
+    remedy = "" if "quoted" in context else "quote texts that hold : # { } [ ] , & * ! | > % @"
+    return Mistake(f"not YAML: {problem}{context and ' '}{context}", place, remedy)
+
+
+def _complaint(blank: str) -> str:
+    return f"a {unicodedata.name(blank).lower()} (U+{ord(blank):04X}) stands where a space must"

@@ -1,0 +1,1 @@
+"""Tables, lines, charts and filters, independent of the kind of object."""

@@ -1,0 +1,1 @@
+"""Text of calls, runs and messages."""

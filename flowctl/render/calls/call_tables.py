@@ -1,0 +1,332 @@
+"""Tables and sheets of calls, runs, events and messages."""
+
+from __future__ import annotations
+
+import base64
+import json
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import UTC, datetime
+from functools import partial
+from typing import Any
+
+from msgspec.structs import replace
+
+from flowctl import decoding
+from flowctl.model.calls.call_queries import Cancelled, CancelledCall
+from flowctl.model.calls.calls import Call, Result
+from flowctl.model.calls.canvas import BOUND, FAILURE
+from flowctl.model.calls.inputs import ARGUMENTS
+from flowctl.model.calls.messages import Message
+from flowctl.model.states import ACTIVE, CallStatus
+from flowctl.model.summaries import CallRecords, RunRow
+from flowctl.render.basics.table import Field, Sheet, Table, attributes, build, builtin
+from flowctl.render.networks.flow_tables import properties
+from flowctl.text.formatting import (
+    NOTHING,
+    age,
+    clock_time,
+    duration,
+    one_line,
+    plain,
+    plural,
+    printable,
+    size,
+)
+from flowctl.text.terminal_text import settled
+
+_PREVIEW = 48
+_JSON = frozenset({"application/json", ARGUMENTS, BOUND, FAILURE})
+"""Content types whose bodies are JSON; some are specific to flowctl, such as named arguments."""
+
+
+def _due(value: Any, now: datetime) -> str:
+    return f"in {duration(max(0.0, (value - now).total_seconds()))}" if value else NOTHING
+
+
+def _size(value: Any, _now: datetime) -> str:
+    return size(value) if value else NOTHING
+
+
+def _id(value: Any, _now: datetime) -> str:
+    return str(value)[:12] or NOTHING
+
+
+def _short(value: Any, _now: datetime) -> str:
+    return printable(one_line(str(value or ""), 60)) or NOTHING
+
+
+def _time(value: Any, _now: datetime) -> str:
+    return clock_time(value)
+
+
+def failure_text(call: Call) -> str:
+    """Return the exception of a call in one line; empty if it did not fail."""
+    return f"{call.failure.type}: {call.failure.message}" if call.failure else ""
+
+
+def cancelled(gone: Cancelled) -> str:
+    """Return a sentence about the cancellation of a run and what it affects."""
+    met = ((gone.calls, "call"), (gone.values, "waiting value"), (gone.canvases, "canvas pattern"))
+    known = ", ".join(plural(count, noun) for count, noun in met if count)
+    if gone.unconfirmed:
+        return _unconfirmed(f"run {gone.run_id}", gone.unconfirmed) + (known and f" ({known})")
+    end = _older(gone.older_workers) or "none of its calls will start"
+    return f"run {gone.run_id} cancelled{known and f': {known}'}; {end}"
+
+
+def cancelled_call(gone: CancelledCall) -> str:
+    """Return a sentence about the cancellation of a call."""
+    call = gone.call
+    what = f"call {gone.id}" + (f" of {call.socket}" if call else "")
+    if gone.unconfirmed:
+        return _unconfirmed(what, gone.unconfirmed)
+    if call and call.status is CallStatus.CANCELLED and call.duration:
+        return f"{what} cancelled while it was running"
+    if gone.older_workers:
+        return f"{what} cancelled; {_older(gone.older_workers)}"
+    return f"{what} cancelled: no worker will start it"
+
+
+def _older(workers: Sequence[str]) -> str:
+    """Return a remark about workers of earlier releases; empty if there are none."""
+    count = plural(len(workers), "worker")
+    return f"{count} of an earlier release cannot confirm it until restarted" if workers else ""
+
+
+def _unconfirmed(what: str, workers: Sequence[str]) -> str:
+    names = ", ".join(workers)
+    return f"{what}: cancellation requested, but not confirmed by {names}, which may still start it"
+
+
+CALLS = (
+    Field("id", show=_id),
+    *attributes("socket status"),
+    Field("attempt", right=True),
+    Field("started_at", show=age, title="STARTED"),
+    Field("duration", show=lambda value, _: duration(value), right=True),
+    Field("outputs", right=True),
+    Field("received_at", show=age, title="RECEIVED", wide=True),
+    Field("finished_at", show=age, title="FINISHED", wide=True),
+    Field("size", show=_size, right=True),
+    Field("run_id", show=_id, title="RUN"),
+    Field("parent", show=_id, wide=True),
+    *attributes("plug worker network", wide=True),
+    Field("replays", show=_id, wide=True),
+    Field("failure", failure_text, _short),
+)
+
+
+def calls(
+    values: Iterable[Call],
+    now: datetime,
+    *,
+    results: Mapping[str, Result] | None = None,
+    footer: str = "",
+    total: int = 0,
+) -> Table:
+    """Return the table of calls; with `results` (by call ID) also their return values."""
+    shown = [] if results is None else [_result_field(results)]
+    return build(
+        "calls",
+        (*CALLS, *shown),
+        values,
+        now,
+        name=lambda call: str(call.id),
+        footer=footer,
+        total=total,
+    )
+
+
+def _result_field(results: Mapping[str, Result]) -> Field:
+    def value(call: Call) -> Any:
+        result = results.get(call.id)
+        return None if result is None else body_value(result.content_type, result.body)
+
+    return Field("result", value, _value)
+
+
+def _value(value: Any, _now: datetime) -> str:
+    return one_line(plain(value), _PREVIEW)
+
+
+EVENTS = (
+    Field("id", wide=True, right=True),
+    Field("at", show=_time),
+    *attributes("kind object action"),
+    Field("note", show=_short),
+    Field("network", wide=True),
+    Field("run_id", show=_id, wide=True, title="RUN"),
+)
+events = partial(build, "events", EVENTS, name=lambda event: str(event.id))
+
+
+RUNS = (
+    Field("id", show=_id),
+    *attributes("network socket"),
+    *attributes("calls failed running", right=True),
+    Field("began_at", show=age, title="STARTED"),
+    Field(
+        "seconds",
+        show=lambda value, _: duration(value),
+        right=True,
+        title="DURATION",
+    ),
+)
+runs = partial(build, "runs", RUNS, name=lambda run: str(run.id))
+
+
+def summed(values: Sequence[Call]) -> RunRow:
+    """Return the row of the run that these calls make up."""
+    first = min(values, key=lambda call: (bool(call.parent), began(call) or call_end(call) or LAST))
+    begins = [moment for call in values if (moment := began(call))]
+    ends = [moment for call in values if (moment := call_end(call))]
+    return RunRow(
+        id=first.run_id,
+        network=first.network,
+        socket=first.socket,
+        calls=len(values),
+        failed=sum(call.status is CallStatus.FAILED for call in values),
+        running=sum(call.status in ACTIVE for call in values),
+        began_at=min(begins, default=None),
+        seconds=(max(ends) - min(begins)).total_seconds() if begins and ends else None,
+    )
+
+
+LAST = datetime.max.replace(tzinfo=UTC)
+"""Sort key for calls without a recorded time."""
+
+
+def began(call: Call) -> datetime | None:
+    """Return the earliest moment on record of a call."""
+    return call.sent_at or call.received_at or call.started_at
+
+
+def call_end(call: Call) -> datetime | None:
+    """Return the latest moment on record of a call."""
+    return call.finished_at or call.started_at
+
+
+def body_text(content_type: str, body: bytes, limit: int = _PREVIEW) -> str:
+    """Return the beginning of a body as one line of text."""
+    if content_type not in _JSON and not content_type.startswith("text/"):
+        return f"<{size(len(body))} of {content_type}>"
+    return printable(one_line(body[: limit * 4].decode(errors="replace"), limit))
+
+
+def body_value(content_type: str, body: bytes) -> Any:
+    """Return a body as a JSON value: the value itself, text (also if it is too deep), or base64 for bytes."""
+    if content_type in _JSON:
+        try:
+            is_deep = decoding.depth(body) > decoding.MAX_DEPTH
+            return body.decode() if is_deep else json.loads(body)
+        except ValueError:
+            return body.decode(errors="replace")
+    if content_type.startswith("text/"):
+        return body.decode(errors="replace")
+    return base64.b64encode(body).decode()
+
+
+MESSAGES = (
+    Field("id", show=_id),
+    Field("run_id", show=_id, title="RUN"),
+    Field("plug"),
+    Field("argument", wide=True),
+    Field("attempt", right=True),
+    Field("sent_at", show=age, title="SENT"),
+    Field("delayed_until", show=_due, title="DUE"),
+    Field("size", lambda message: len(message.body), _size, right=True),
+    Field("reason", show=_short),
+    Field("origin", wide=True),
+)
+_UNDELAYED = tuple(replace(field, wide=field.wide or field.show is _due) for field in MESSAGES)
+
+
+def messages(values: Sequence[Message], now: datetime, *, is_page: bool = False) -> Table:
+    """Return the table of messages that wait in a queue; documents hold the whole body.
+
+    Due times are a wide column if there are none, and in the pages of a listing, which must all be alike.
+    """
+    has_due_times = not is_page and any(message.delayed_until for message in values)
+    fields = MESSAGES if has_due_times else _UNDELAYED
+    table = build("messages", fields, values, now, name=lambda message: str(message.id))
+    body = Field("body", lambda message: body_text(message.content_type, message.body))
+    return Table(
+        kind="messages",
+        columns=(*table.columns, body.column),
+        rows=tuple(
+            (*row, body_text(message.content_type, message.body))
+            for row, message in zip(table.rows, values, strict=True)
+        ),
+        items=tuple(
+            item
+            | {
+                "content_type": message.content_type,
+                "body": body_value(message.content_type, message.body),
+            }
+            for item, message in zip(table.items, values, strict=True)
+        ),
+        names=table.names,
+    )
+
+
+ERRORS = (
+    Field("id", show=_id),
+    Field("finished_at", show=age, title="FAILED"),
+    Field("socket"),
+    Field("attempt", right=True),
+    Field("type", lambda call: call.failure.type if call.failure else ""),
+    Field("message", lambda call: call.failure.message if call.failure else "", _short),
+    Field("run_id", show=_id, title="RUN"),
+    Field("worker", wide=True),
+)
+errors = partial(build, "errors", ERRORS, name=lambda call: str(call.id))
+
+
+def record_document(records: CallRecords) -> dict[str, Any]:
+    """Return a call as a document, with its input and result."""
+    document: dict[str, Any] = builtin(records.call)
+    given, result = records.given, records.result
+    if result:
+        document["result"] = body_value(result.content_type, result.body)
+    if given:
+        document["input"] = body_value(given.content_type, given.body)
+    return document
+
+
+def call_sheet(records: CallRecords, now: datetime, *, waits: str = "") -> Sheet:
+    """Return everything about one call; `waits` tells where a queued call is, and why it waits."""
+    call, given, result = records.call, records.given, records.result
+    texts = []
+    if call.failure:
+        texts.append(("Failure", call.failure.traceback or failure_text(call)))
+    if call.output:
+        texts.append(("Output", settled(call.output)))
+    if given:
+        texts.append(("Input", body_text(given.content_type, given.body, 400)))
+    if result:
+        texts.append(("Result", body_text(result.content_type, result.body, 400)))
+    document = record_document(records)
+    if waits:
+        document["waits"] = waits
+    document["replayed_as"] = [call.id for call in records.again]
+    return Sheet(
+        kind="call",
+        name=call.id,
+        properties=(
+            ("id", call.id),
+            ("run", call.run_id),
+            *(item for item in properties(CALLS[1:], call, now) if item[0] != "run id"),
+            *((("waits", waits),) if waits else ()),
+        ),
+        document=document,
+        tables=tuple(
+            (title, table)
+            for title, table in (
+                ("Events", events(records.events, now)),
+                ("Next calls", calls(records.sent, now)),
+                ("Replayed as", calls(records.again, now)),
+            )
+            if table.rows
+        ),
+        texts=tuple(texts),
+    )

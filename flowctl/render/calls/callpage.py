@@ -1,0 +1,120 @@
+"""The page of one call: failure, timeline, input, result and output."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from datetime import datetime
+
+from flowctl.model.calls.calls import Call, Result
+from flowctl.model.calls.inputs import ARGUMENTS, Input
+from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.model.summaries import CallRecords
+from flowctl.render.basics.lines import EMPTY, Line, line
+from flowctl.render.basics.message_bodies import pretty
+from flowctl.render.basics.tones import Tone, tone_of
+from flowctl.render.calls.call_tables import failure_text
+from flowctl.text.formatting import clock_time, duration, printable
+from flowctl.text.terminal_text import settled
+
+
+def call_lines(page: CallRecords) -> list[Line]:
+    """Return the page as lines, the failure first."""
+    return list(_lines(page))
+
+
+def _lines(page: CallRecords) -> Iterator[Line]:
+    call = page.call
+    yield from _head(call)
+    if call.failure:
+        yield from _section("Failure")
+        yield line("  ", (printable(failure_text(call)), Tone.BAD))
+        trace = call.failure.traceback.rstrip("\n").splitlines()
+        yield from (line("  ", printable(row)) for row in trace)
+    yield from _section("Times")
+    yield from _times(call)
+    yield from _section("Input")
+    yield from _given(page.given, call.status)
+    yield from _section("Result")
+    yield from _result(page.result, call.status)
+    if call.output:
+        yield from _section("Output")
+        yield from (line("  ", printable(row)) for row in settled(call.output).splitlines())
+    yield from _others("Next calls", page.sent)
+    yield from _others("Replayed as", page.again)
+    if page.events:
+        yield from _section("Events")
+        yield from (
+            line(
+                "  ", (clock_time(event.at), Tone.DIM), f"  {event.action}  ", printable(event.note)
+            )
+            for event in page.events
+        )
+
+
+def _section(title: str) -> Iterator[Line]:
+    yield from (EMPTY, line((title, Tone.HEAD)))
+
+
+def _head(call: Call) -> Iterator[Line]:
+    took = "" if call.duration is None else f"  in {duration(call.duration)}"
+    attempt = f"  attempt {call.attempt}" if call.attempt > 1 else ""
+    status = (call.status.value, tone_of("status", call.status.value))
+    yield line((call.socket, Tone.NAME), "  ", status, took, (attempt, Tone.WARN))
+    pairs = (
+        ("id", call.id), ("run", call.run_id), ("network", call.network), ("worker", call.worker),
+        ("plug", call.plug), ("parent", call.parent), ("argument", call.argument),
+        ("replays", call.replays),
+    )  # fmt: skip
+    yield from (line((f"{name:<9} ", Tone.DIM), value) for name, value in pairs if value)
+
+
+def _times(call: Call) -> Iterator[Line]:
+    steps = (
+        ("sent", call.sent_at, ""),
+        ("received", call.received_at, "waiting in the queue"),
+        ("started", call.started_at, "waiting for an executor"),
+        ("ended", call.finished_at, "running"),
+    )
+    before: datetime | None = None
+    for name, at, meaning in steps:
+        if at is None:
+            continue
+        span = "" if before is None else f"  +{duration((at - before).total_seconds())}"
+        yield line((f"  {name:<9} ", Tone.DIM), clock_time(at), (span, Tone.NOTE),
+                   (f" {meaning}" if span else "", Tone.DIM))  # fmt: skip
+        before = at
+
+
+def _given(given: Input | None, status: CallStatus) -> Iterator[Line]:
+    if given is None:
+        why = "recorded when the call ends"
+        if status in TERMINAL:
+            why = "not recorded: larger than 64 KiB, or tracking is off"
+        yield line((f"  {why}", Tone.DIM))
+        return
+    kind = "application/json" if given.content_type == ARGUMENTS else given.content_type
+    yield from _body(given.body, kind)
+
+
+def _result(result: Result | None, status: CallStatus) -> Iterator[Line]:
+    if result is None:
+        why = "not recorded" if status in TERMINAL else "recorded when the call ends"
+        yield line((f"  {why}", Tone.DIM))
+    else:
+        yield from _body(result.body, result.content_type)
+
+
+def _body(body: bytes, content_type: str) -> Iterator[Line]:
+    shown = pretty(body, content_type)
+    yield from (line("  ", row) for row in shown.splitlines() or ["(empty)"])
+
+
+def _others(title: str, calls: Sequence[Call]) -> Iterator[Line]:
+    if not calls:
+        return
+    yield from _section(title)
+    for call in calls:
+        status = (f"{call.status.value:<9}", tone_of("status", call.status.value))
+        took = duration(call.duration) if call.duration is not None else ""
+        yield line("  ", (call.socket, Tone.NAME), "  ", status, f"  {took:>7}  ",
+                   (call.id[:12], Tone.DIM), ("  " + printable(failure_text(call)), Tone.BAD))  # fmt: skip

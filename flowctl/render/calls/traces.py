@@ -1,0 +1,123 @@
+"""The tree of a run: each call below its parent, with its waiting and running times."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+
+from flowctl.model.calls.calls import Call
+from flowctl.render.basics.table import Document, builtin
+from flowctl.render.calls.call_tables import LAST, began, failure_text, summed
+from flowctl.text.formatting import duration, one_line, plural, printable
+
+
+@dataclass(frozen=True, slots=True)
+class Branch:
+    """One call in the tree of its run."""
+
+    depth: int
+    last: bool
+    call: Call
+    rails: tuple[bool, ...]
+    """For each level above: whether its line continues below this one."""
+
+
+def branches(values: Sequence[Call]) -> list[Branch]:
+    """Return the calls of a run in the order of their tree, each parent before its outputs."""
+    known = {call.id for call in values}
+    below: dict[str, list[Call]] = {}
+    for call in sorted(values, key=lambda call: began(call) or LAST):
+        below.setdefault(call.parent if call.parent in known else "", []).append(call)
+    found: list[Branch] = []
+    stack = [
+        Branch(0, index == 0, call, ()) for index, call in enumerate(reversed(below.get("", [])))
+    ]
+    while stack:
+        branch = stack.pop()
+        found.append(branch)
+        rails = (*branch.rails, not branch.last) if branch.depth else ()
+        stack += [
+            Branch(branch.depth + 1, index == 0, call, rails)
+            for index, call in enumerate(reversed(below.get(branch.call.id, [])))
+        ]
+    return found
+
+
+def trace_text(
+    values: Sequence[Call], *, ascii_only: bool = False, again: Sequence[Call] = ()
+) -> str:
+    """Return the tree of a run as text; sockets have the name of their network if there are several.
+
+    `again` are replays of these calls, in this run or others.
+    """
+    repeats: dict[str, list[Call]] = {}
+    for call in again:
+        repeats.setdefault(call.replays, []).append(call)
+    bar, tee, corner = ("|  ", "|- ", "`- ") if ascii_only else ("│  ", "├─ ", "└─ ")
+    sent, is_linked = send_times(values), len({call.network for call in values}) > 1
+    lines = []
+    for branch in branches(values):
+        rails = "".join(bar if rail else "   " for rail in branch.rails)
+        knee = "" if not branch.depth else corner if branch.last else tee
+        network = f"{branch.call.network}/" if is_linked else ""
+        lines.append(f"{rails}{knee}{network}{_trace_line(branch.call, sent, repeats)}")
+    row = summed(values)
+    took = f", {duration(row.seconds)}" if row.seconds is not None else ""
+    failed = f", {row.failed:,} failed" if row.failed else ""
+    return "\n".join([f"run {row.id}", *lines, f"{plural(row.calls, 'call')}{failed}{took}"]) + "\n"
+
+
+def _trace_line(
+    call: Call, sent: Mapping[str, datetime], repeats: Mapping[str, Sequence[Call]]
+) -> str:
+    parts = [call.socket, call.status.value]
+    waited = wait(call, sent.get(call.id))
+    if waited is not None:
+        parts.append(f"waited {duration(waited)}")
+    if call.duration is not None:
+        parts.append(f"ran {duration(call.duration)}")
+    if call.attempt > 1:
+        parts.append(f"attempt {call.attempt}")
+    if call.plug:
+        parts.append(f"via {call.plug}")
+    parts.append(call.id[:12])
+    if call.replays:
+        parts.append(f"replays {call.replays[:12]}")
+    for replay in repeats.get(call.id, ()):
+        place = "" if replay.run_id == call.run_id else f" in run {replay.run_id[:12]}"
+        parts.append(f"replayed as {replay.id[:12]}{place}")
+    if call.failure:
+        parts.append(printable(one_line(failure_text(call), 80)))
+    return "  ".join(parts)
+
+
+def send_times(values: Sequence[Call]) -> dict[str, datetime]:
+    """Return when each call was sent: the recorded time, or the end of its parent."""
+    ends: dict[str, datetime | None] = {call.id: call.finished_at for call in values}
+    moments = ((call.id, call.sent_at or ends.get(call.parent)) for call in values)
+    return {name: moment for name, moment in moments if moment}
+
+
+def wait(call: Call, sent_at: datetime | None) -> float | None:
+    """Return how long a call waited after it was sent; None if unknown."""
+    if sent_at is None or call.started_at is None:
+        return None
+    return max(0.0, (call.started_at - sent_at).total_seconds())
+
+
+def trace_document(values: Sequence[Call], again: Sequence[Call] = ()) -> Document:
+    """Return a run as one document: its totals, its calls in the order of the tree, their replays."""
+    sent = send_times(values)
+    return {
+        "run": builtin(summed(values)),
+        "again": [{"call": call.id, "run": call.run_id, "replays": call.replays} for call in again],
+        "calls": [
+            {
+                "depth": item.depth,
+                "waited": wait(item.call, sent.get(item.call.id)),
+                **builtin(item.call),
+            }
+            for item in branches(values)
+        ],
+    }

@@ -1,0 +1,1 @@
+"""Text of hosts, daemons, health, logs and measurements."""

@@ -1,0 +1,75 @@
+"""The table of clusters, each with its last known state. Pure."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import datetime
+from functools import partial
+from typing import Any
+
+from flowctl.model.states import AgentStatus
+from flowctl.model.summaries import Pulse
+from flowctl.render.basics.table import Field, attributes, build
+from flowctl.text.formatting import NOTHING, age, count, one_line, without_address
+
+
+@dataclass(frozen=True, slots=True)
+class Cluster:
+    """A cluster by the name of its context."""
+
+    name: str
+    place: str
+    pulse: Pulse | None = None
+    """The last overview that was read."""
+    error: str = ""
+    """Why the overview could not be updated."""
+
+    @property
+    def status(self) -> str:
+        """`unreachable`, `waiting`, `error` or `ok`."""
+        if self.error:
+            return "unreachable"
+        if self.pulse is None:
+            return "waiting"
+        return "error" if any(finding.bad for finding in self.pulse.findings) else "ok"
+
+
+def _sum(cluster: Cluster, key: str) -> int | None:
+    if cluster.pulse is None:
+        return None
+    values = [getattr(flow, key) for flow in cluster.pulse.flows]
+    return None if None in values else sum(values)
+
+
+def _up(cluster: Cluster) -> int | None:
+    if cluster.pulse is None:
+        return None
+    return sum(agent.status is AgentStatus.RUNNING for agent in cluster.pulse.agents)
+
+
+def _what(cluster: Cluster) -> str:
+    if cluster.error:
+        return without_address(cluster.error)
+    findings = cluster.pulse.findings if cluster.pulse else ()
+    bad = sorted(findings, key=lambda finding: not finding.bad)
+    more = f" (and {len(bad) - 1} more)" if len(bad) > 1 else ""
+    return f"{bad[0].what}{more}" if bad else ""
+
+
+def _known(value: Any, _now: datetime) -> str:
+    return "?" if value is None else count(value)
+
+
+CLUSTERS = (
+    *attributes("name status"),
+    Field("hosts", _up, _known, right=True, title="HOSTS"),
+    Field("running_concurrency", lambda cluster: _sum(cluster, "running_cpus"), _known, right=True, title="RUNNING"),
+    Field("concurrency", lambda cluster: _sum(cluster, "cpus"), _known, right=True),
+    Field("waiting", lambda cluster: _sum(cluster, "ready"), _known, right=True),
+    Field("dead", lambda cluster: _sum(cluster, "dead"), _known, right=True),
+    Field("reason", _what, lambda value, _now: one_line(value, 90) or NOTHING, title="PROBLEM"),
+    Field("heard_at", lambda cluster: cluster.pulse and cluster.pulse.at, lambda at, now: age(at, now) if at else "never",
+          title="UPDATED"),
+    Field("place", wide=True),
+)  # fmt: skip
+clusters = partial(build, "clusters", CLUSTERS)

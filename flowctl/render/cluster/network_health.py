@@ -1,0 +1,25 @@
+"""The table of networks with their health."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from flowctl.render.basics.table import Field, attributes, number, short
+from flowctl.render.networks.flow_tables import LOCK, with_lock
+from flowctl.text.formatting import age
+
+FLOWS = (
+    *attributes("name status"),
+    LOCK,
+    Field("processors", right=True, title="PROCS"),
+    Field("plugs", right=True),
+    Field("concurrency", lambda row: row.cpus, right=True),
+    Field("running_concurrency", lambda row: row.running_cpus, right=True, title="RUNNING"),
+    Field("workers", right=True),
+    Field("ready", show=number, right=True, title="WAITING"),
+    Field("dead", show=number, right=True),
+    Field("revision", right=True, wide=True),
+    Field("updated_at", show=age, wide=True, title="CHANGED"),
+    Field("reason", show=short(60)),
+)
+flows = partial(with_lock, "networks", FLOWS)

@@ -1,0 +1,267 @@
+"""The overview of the cluster as lines: problems first, each linked to its object. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from flowctl.model.cluster.fleet import Agent
+from flowctl.model.states import AgentStatus
+from flowctl.model.summaries import Pulse, QueueRates, Values
+from flowctl.render.basics.charts import gauge, sparkline
+from flowctl.render.basics.lines import EMPTY, Line, line
+from flowctl.render.basics.listing import cut, elide
+from flowctl.render.basics.tones import Tone, tone_of, tone_of_load
+from flowctl.text.formatting import age, count, duration, percent, plural
+
+_SPARK = 24
+"""Cells of a small chart."""
+_QUEUES = 5
+_MORE = 12
+_ROOMY = 66
+"""The minimum width at which the number of processors is shown."""
+
+
+@dataclass(frozen=True)
+class Item:
+    """A line, linked to an object or a view if it has a kind or a view."""
+
+    line: Line
+    kind: str = ""
+    name: str = ""
+    network: str = ""
+    view: str = ""
+    document: Mapping[str, object] = field(default_factory=dict, compare=False)
+    key: str = ""
+    """Its identity, which keeps the cursor on it: unique, although an object may be on several lines."""
+
+    @property
+    def leads(self) -> bool:
+        """Whether it is linked."""
+        return bool(self.kind or self.view)
+
+    @property
+    def is_fault(self) -> bool:
+        """Whether it is linked to a problem."""
+        return self.leads and any(span.tone in (Tone.BAD, Tone.WARN) for span in self.line.spans)
+
+
+def items(
+    pulse: Pulse,
+    width: int,
+    staged: Sequence[tuple[str, str]] = (),
+    cures: Mapping[str, str] = {},
+    *,
+    hosts: bool = True,
+) -> list[Item]:
+    """Return the lines. `staged` are processors (`network/name`) with their staged changes, `cures` maps
+    the remedy of a problem to its description. `hosts`: whether the user may see them."""
+    sections = {
+        "problems": _wrong(pulse, width, cures),
+        "staged": _staged(staged),
+        "calls": _calls(pulse, width),
+        "networks": _flows(pulse, width),
+        "queues": _queues(pulse, width),
+        "hosts": _hosts(pulse, width) if hosts else (),
+        "scheduler": _leader(pulse),
+    }
+    return [item for name, section in sections.items() for item in _with_keys(name, section)]
+
+
+def _with_keys(section: str, found: Iterable[Item]) -> Iterator[Item]:
+    """Give the items of a section their keys; an object with several problems is numbered."""
+    seen: Counter[str] = Counter()
+    for item in found:
+        about = f"{section} {item.kind} {item.network}/{item.name} {item.view}"
+        seen[about] += 1
+        yield replace(item, key=f"{about} {seen[about]}")
+
+
+def sifted(found: Sequence[Item], text: str) -> list[Item]:
+    """Return the linked items that contain a text; all items if it is empty."""
+    if not text:
+        return list(found)
+    wanted = text.lower()
+    return [item for item in found if item.leads and wanted in item.line.text.lower()]
+
+
+def summary(pulse: Pulse, *, hosts: bool = True) -> str:
+    """Return a summary that begins with the problems, since its end may be cut."""
+    serving = sum(agent.status is AgentStatus.RUNNING for agent in pulse.agents)
+    bad = sum(finding.bad for finding in pulse.findings)
+    state = f"{plural(bad, 'problem')}" if bad else "no problems"
+    up = f"{serving} of {plural(len(pulse.agents), 'host')} up | " if hosts else ""
+    return (
+        f"{state} | concurrency {sum(flow.running_cpus for flow in pulse.flows)} of "
+        f"{sum(flow.cpus for flow in pulse.flows)} | "
+        f"{up}{plural(len(pulse.flows), 'network')}"
+    )
+
+
+def _head(title: str, note: str = "") -> Iterator[Item]:
+    yield Item(EMPTY)
+    yield Item(line((title, Tone.HEAD), (f"  {note}" if note else "", Tone.DIM)))
+
+
+def _wrong(pulse: Pulse, width: int, cures: Mapping[str, str]) -> Iterator[Item]:
+    if not pulse.findings:
+        yield Item(line(("✓ ", Tone.GOOD), ("No problems found.", Tone.GOOD)))
+        return
+    found = sorted(pulse.findings, key=lambda finding: not finding.bad)
+    for finding in found[:_MORE]:
+        tone = Tone.BAD if finding.bad else Tone.WARN
+        what = f"{finding.what}: {cures[finding.cure]}" if finding.cure in cures else finding.what
+        shown = line(("! " if finding.bad else "· ", tone), (cut(what, width - 2, "error"), tone))
+        yield Item(
+            shown, finding.kind, finding.name, finding.network, finding.view, finding.document
+        )
+    if len(found) > _MORE:
+        yield Item(line((f"  and {len(found) - _MORE} more", Tone.DIM)), view="flows")
+
+
+def _staged(staged: Sequence[tuple[str, str]]) -> Iterator[Item]:
+    if staged:
+        yield from _head("Staged", "Enter applies, Esc discards")
+    for address, text in staged:
+        network, _, name = address.rpartition("/")
+        yield Item(line("  ", (f" {address} {text} ", Tone.CHIP)), "processor", name, network)
+
+
+def _calls(pulse: Pulse, width: int) -> Iterator[Item]:
+    minutes = duration(60 * pulse.minutes)
+    yield from _head("Calls", f"per second, last {minutes}")
+    for title, values, tone in (
+        ("ended", pulse.calls, Tone.NOTE),
+        ("failed", pulse.failed, Tone.BAD),
+    ):
+        latest = next((value for value in reversed(values) if value is not None), None)
+        room = max(0, min(60, width - 24))
+        if latest is None:
+            said = "no data; the scheduler measures this" if title == "ended" else "-"
+            yield Item(line(f"  {title:<7}", (said, Tone.DIM)), view="calls")
+            continue
+        tone = tone if latest or title == "ended" else Tone.DIM
+        rate = f"{count(round(latest / 60, 1))}/s"
+        view = "errors" if title == "failed" else "calls"
+        yield Item(
+            line(f"  {title:<7}", (f"{rate:>8}  ", tone), sparkline(values, room)), view=view
+        )
+
+
+def _flows(pulse: Pulse, width: int) -> Iterator[Item]:
+    yield from _head("Networks")
+    if not pulse.flows:
+        told = "  none; open this line to build one in the graph, or run `flowctl apply RECIPE`"
+        yield Item(line((told, Tone.DIM)), view="graph")
+    size = _size((flow.name for flow in pulse.flows), width)
+    for flow in pulse.flows:
+        waits = "?" if flow.ready is None else count(flow.ready)
+        dead = ("", Tone.DIM) if not flow.dead else (f"  {count(flow.dead)} dead", Tone.BAD)
+        many = f"  {plural(flow.processors, 'processor'):<13}" if width >= _ROOMY else ""
+        shown = line(
+            "  ", (elide(flow.name, size).ljust(size), Tone.NAME),
+            (f"  {flow.status:<8}", tone_of("status", flow.status)), many,
+            f"  conc. {f'{flow.running_cpus} of {flow.cpus}':>8}",
+            f"  {waits:>5} waiting", dead,
+        )  # fmt: skip
+        yield Item(shown, "network", flow.name)
+
+
+def _queues(pulse: Pulse, width: int) -> Iterator[Item]:
+    if not pulse.broker:
+        yield from _head("Fullest queues", "the broker does not respond")
+        return
+    if not pulse.levels:
+        yield from _head("Fullest queues", "no messages waiting")
+        return
+    yield from _head("Fullest queues")
+    shown = pulse.levels[:_QUEUES]
+    size = _size((level.name for level in shown), width)
+    for level in shown:
+        yield Item(
+            _queue(level, size, width),
+            "queue",
+            level.name,
+            level.network,
+            document={"ready": level.ready},
+        )
+
+
+def _queue(queue: QueueRates, size: int, width: int) -> Line:
+    dead = queue.role == "dead"
+    tone = Tone.BAD if dead else Tone.WARN if queue.status else Tone.NOTE
+    why = "  dead letters" if dead else "  no consumer" if queue.status else ""
+    rates = ""
+    if not dead and queue.in_rate is not None and queue.out_rate is not None:
+        rates = f"  {_rate(queue.in_rate):>7} in {_rate(queue.out_rate):>7} out"
+    end = "full" if queue.trend == "+" else "empty"
+    until = f"  {end} in {duration(float(int(queue.seconds)) or 1.0)}" if queue.seconds else ""
+    pieces = [
+        (f"  {elide(queue.name, size):<{size}}", Tone.NAME),
+        (f"  {count(queue.held):>5} waiting", tone),
+        (f" ({count(queue.delayed)} delayed)" if queue.delayed else "", Tone.DIM),
+        (why, tone),
+        (rates, Tone.PLAIN),
+        (until, Tone.WARN if end == "full" else Tone.DIM),
+    ]
+    return line(*_fitting(pieces, width))
+
+
+def _fitting(pieces: Sequence[tuple[str, Tone]], width: int) -> Iterator[tuple[str, Tone]]:
+    """Yield the pieces that fit, uncut."""
+    for text, tone in pieces:
+        if len(text) <= width:
+            width -= len(text)
+            yield text, tone
+
+
+def _rate(value: float) -> str:
+    return f"{count(round(value, 1))}/s"
+
+
+def _hosts(pulse: Pulse, width: int) -> Iterator[Item]:
+    yield from _head("Hosts")
+    if not pulse.agents:
+        yield Item(line(("  none; start one with `flowctl up -d`", Tone.DIM)))
+    size = _size((agent.name for agent in pulse.agents), width)
+    for agent in pulse.agents:
+        yield Item(
+            _host(agent, pulse.cpu.get(agent.name, ()), size, width), "agent", agent.name,
+            document={"requested_status": str(agent.requested_status)},
+        )  # fmt: skip
+
+
+def _host(agent: Agent, cpu: Values, size: int, width: int) -> Line:
+    found = agent.resources
+    used = 100.0 - 100.0 * found.memory_available / found.memory_total if found.memory_total else 0
+    spare = width - size - 50
+    return line(
+        "  ", (elide(agent.name, size).ljust(size), Tone.NAME),
+        (f"  {agent.status:<8}", tone_of("status", agent.status)),
+        "  cpu ", (gauge(found.cpu_percent, 100, 8), tone_of_load(found.cpu_percent)),
+        f" {percent(found.cpu_percent, 100):>4}",
+        f"  load {found.load:>4.1f}",
+        "  mem ", (f"{used:>3.0f}%", tone_of_load(used)),
+        (f"  {sparkline(cpu, min(_SPARK, spare), top=100.0)}" if spare > 6 else "", Tone.DIM),
+    )  # fmt: skip
+
+
+def _leader(pulse: Pulse) -> Iterator[Item]:
+    yield from _head("Scheduler")
+    lease = pulse.leader
+    if lease is None:
+        yield Item(line("  ", ("no leader", Tone.BAD)), view="schedulers")
+        return
+    ends = age(lease.expires_at, pulse.at)
+    shown = line(
+        "  ",
+        (lease.holder, Tone.NAME),
+        f" is the leader, term {lease.term}",
+        (f"  lease ends {ends}", Tone.DIM),
+    )
+    yield Item(shown, "scheduler", lease.holder)
+
+
+def _size(names: Iterator[str] | Sequence[str], width: int) -> int:
+    return max(8, min(max(map(len, names), default=8), width // 2 - 8))

@@ -1,0 +1,53 @@
+"""The table of queues with depth, rates, trend and the time until they are empty or full."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from datetime import datetime
+from typing import Any
+
+from flowctl.model.summaries import QueueRates, Trend
+from flowctl.render.basics.table import Field, Table, attributes, build, number
+from flowctl.text.formatting import NOTHING, count, duration
+
+
+def _rate(value: Any, _now: datetime) -> str:
+    if value is None:
+        return NOTHING
+    return f"{count(round(value, 1))}/s" if value else "0"
+
+
+_TRENDS = {Trend.STEADY: "steady", Trend.GROWING: "▲ growing", Trend.SHRINKING: "▼ draining"}
+
+
+def _trend(value: Any, _now: datetime) -> str:
+    return _TRENDS.get(value, NOTHING)
+
+
+def _until(value: Any, _now: datetime) -> str:
+    return NOTHING if value is None else duration(float(int(value)) or 1.0)
+
+
+LEVELS = (
+    Field("name"),
+    Field("network", wide=True),
+    Field("role"),
+    Field("ready", show=number, right=True),
+    Field("unacked", show=number, right=True),
+    Field("in", lambda level: level.in_rate, _rate, right=True),
+    Field("out", lambda level: level.out_rate, _rate, right=True),
+    Field("trend", show=_trend),
+    Field("delayed", show=number, right=True),
+    Field("until", lambda level: level.seconds, _until, right=True, title="EMPTY/FULL IN"),
+    Field("consumers", show=number, right=True),
+    *attributes("status owner reason", wide=True),
+    Field("limit", lambda level: level.limit or None, number, right=True, wide=True),
+)
+
+
+def levels(values: Iterable[QueueRates], now: datetime) -> Table:
+    """Return the table of queues with their rates; a footer explains unknown numbers."""
+    rows = list(values)
+    silent = any(row.ready is None for row in rows)
+    footer = "the broker does not respond: ? means unknown" if silent else ""
+    return build("queues", LEVELS, rows, now, footer=footer)

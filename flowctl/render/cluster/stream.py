@@ -1,0 +1,35 @@
+"""The text format of the event stream."""
+
+from __future__ import annotations
+
+import json
+from datetime import datetime
+from typing import Any
+
+from flowctl.model.cluster.event_documents import EventDocument
+from flowctl.text.formatting import clock_time, duration, printable
+
+
+def line(document: EventDocument) -> str:
+    """Return a document as a line of text."""
+    at = clock_time(datetime.fromisoformat(document["at"]))
+    where = document["socket"] if "socket" in document else document["kind"]
+    parts = [
+        at,
+        f"{where} {str(document['name'])[:12] if 'socket' in document else document['name']}",
+    ]
+    parts.append(" ".join([document["action"], *_ending(document)]))
+    return printable("  ".join(parts)) + "\n"
+
+
+def _ending(document: EventDocument) -> list[str]:
+    if "status" in document:
+        ending = [str(document["status"]), duration(document["duration"])]
+        return [*ending, *([document["error"]] if document["error"] else [])]
+    if "data" in document:
+        return [_plain(document["data"])]
+    return [document["note"]] if document.get("note") else []
+
+
+def _plain(value: Any) -> str:
+    return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)

@@ -1,0 +1,1 @@
+"""Text of networks and their parts, and of their changes."""

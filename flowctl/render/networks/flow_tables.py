@@ -1,0 +1,413 @@
+"""Tables and sheets of networks, processors, sockets, tasks, plugs and queues."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import datetime
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from msgspec.structs import replace
+
+from flowctl.model.networks.flow import (
+    Plug,
+    PlugKind,
+    Processor,
+    Socket,
+    Source,
+    SourceKind,
+    Task,
+    Topology,
+)
+from flowctl.model.networks.locks import Lock
+from flowctl.model.networks.schedule_text import join_text, schedule_text
+from flowctl.text.formatting import NOTHING, age, clock_time, duration, plain, size
+
+if TYPE_CHECKING:
+    from flowctl.model.summaries import QueueRow
+from flowctl.render.basics.table import (
+    Document,
+    Field,
+    Sheet,
+    Table,
+    attributes,
+    build,
+    builtin,
+    documented,
+    number,
+    short,
+)
+
+_short = short(48)
+
+
+def _seconds(value: Any, _now: datetime) -> str:
+    return duration(value) if value else NOTHING
+
+
+LOCK = Field("lock", show=lambda lock, _now: f"by {lock.locked_by}" if lock else NOTHING, wide=True)
+
+
+def with_lock(kind: str, fields: Sequence[Field], values: Iterable[Any], now: datetime) -> Table:
+    """Return a table that always shows the column `lock` if something is locked."""
+    rows = list(values)
+    locked = any(row.lock for row in rows)
+    return build(
+        kind,
+        [replace(LOCK, wide=not locked) if field is LOCK else field for field in fields],
+        rows,
+        now,
+    )
+
+
+NETWORKS = (
+    Field("name"),
+    Field("revision", right=True),
+    Field("strategy", lambda network: network.strategy.lower()),
+    Field("recipe"),
+    Field("description", wide=True),
+    LOCK,
+    Field("updated_at", show=age, title="UPDATED"),
+    Field("created_at", show=age, wide=True, title="CREATED"),
+)
+networks = partial(with_lock, "networks", NETWORKS)
+
+
+def source_text(source: Source) -> str:
+    """Return the source of the code in one line."""
+    match source.kind:
+        case SourceKind.GIT:
+            ref = f"@{source.ref}" if source.ref else ""
+            commit = f" (commit {source.commit[:12]})" if source.commit else ""
+            return f"git {source.url}{ref} {source.module}{commit}"
+        case SourceKind.PATH:
+            return f"path {source.path} {source.module}"
+        case SourceKind.CODE:
+            return "code"
+        case SourceKind.COMMAND:
+            return "command " + " ".join(source.command)
+
+
+def _source(processor: Processor) -> str:
+    network = processor.spec.network
+    return f"network {network}" if network else source_text(processor.spec.source)
+
+
+PROCESSORS = (
+    *attributes("name network status"),
+    LOCK,
+    Field("desired", lambda processor: processor.requested_status),
+    Field("concurrency", lambda processor: processor.spec.cpus, right=True),
+    Field("deployed_concurrency", lambda item: item.deployed_cpus, right=True, title="DEPLOYED"),
+    Field("running_concurrency", lambda item: item.running_cpus, right=True, title="RUNNING"),
+    Field("source", _source, _short),
+    Field("type", lambda processor: processor.spec.type, wide=True),
+    Field("gate", lambda processor: "closed" if processor.closed else "", wide=True),
+    Field("timeout", lambda processor: processor.spec.timeout, _seconds, wide=True, right=True),
+    Field("retries", lambda processor: processor.spec.retry.max, wide=True, right=True),
+    Field("track", lambda processor: processor.spec.track, wide=True),
+    Field("generation", wide=True, right=True),
+    Field("updated_at", show=age, wide=True, title="UPDATED"),
+    Field("error", show=_short),
+)
+processors = partial(with_lock, "processors", PROCESSORS)
+
+SOCKETS = (
+    *attributes("name network"),
+    Field("task", lambda socket: socket.spec.task),
+    Field("schedule", lambda socket: schedule_text(socket.spec.schedule)),
+    Field("join", lambda socket: join_text(socket.spec), wide=True),
+    Field(
+        "arguments",
+        lambda socket: [item.name for item in socket.task.arguments] if socket.task else None,
+    ),
+    Field("queue"),
+)
+sockets = partial(build, "sockets", SOCKETS)
+
+TASKS = (
+    *attributes("name processor module"),
+    Field("arguments", lambda task: [argument.name for argument in task.arguments]),
+    Field("overridden", lambda task: bool(task.code)),
+)
+
+ARGUMENTS = (
+    Field("name"),
+    Field("position", right=True),
+    Field("kind"),
+    Field("has_default", title="DEFAULT"),
+)
+
+
+def tasks(values: Iterable[Task], now: datetime) -> Table:
+    """Return the table of tasks; a task that serves several sockets is listed once."""
+    known = {(task.processor, task.name): task for task in values}
+    return build("tasks", TASKS, known.values(), now)
+
+
+PLUGS = (
+    *attributes("name network"),
+    Field("source", lambda plug: plug.spec.source),
+    Field("target", lambda plug: plug.spec.target),
+    Field("on", lambda plug: plug.spec.kind),
+    Field("route", lambda plug: plug.spec.route, wide=True),
+    Field("argument", lambda plug: plug.spec.argument),
+    Field("gather", lambda plug: plug.spec.gather, wide=True),
+    Field("queue", wide=True),
+)
+plugs = partial(build, "plugs", PLUGS)
+
+QUEUES = (
+    Field("name"),
+    Field("network", wide=True),
+    *attributes("role owner"),
+    Field("ready", show=number, right=True),
+    Field("unacked", show=number, right=True),
+    Field("consumers", show=number, right=True),
+    Field("delayed", show=number, right=True),
+    Field("reason"),
+)
+
+
+def queues(values: Iterable[QueueRow], now: datetime) -> Table:
+    """Return the table of queues; a footer explains unknown numbers."""
+    rows = list(values)
+    silent = any(row.ready is None for row in rows)
+    footer = "? means unknown: the broker does not respond; run `flowctl doctor`"
+    return build("queues", QUEUES, rows, now, footer=footer if silent else "")
+
+
+def network_sheet(topology: Topology, now: datetime) -> Sheet:
+    """Return everything about one network."""
+    network = topology.network
+    return Sheet(
+        kind="network",
+        name=network.name,
+        properties=properties(NETWORKS, network, now),
+        document={
+            **builtin(network),
+            "processors": [item.name for item in topology.processors],
+            "sockets": [item.name for item in topology.sockets],
+            "plugs": [item.name for item in topology.plugs],
+        },
+        tables=(
+            ("Processors", processors(topology.processors, now)),
+            ("Sockets", sockets(topology.sockets, now)),
+            ("Plugs", plugs(topology.plugs, now)),
+        ),
+    )
+
+
+def processor_sheet(
+    processor: Processor,
+    own: Sequence[Socket],
+    tables: Sequence[tuple[str, Table]],
+    now: datetime,
+    newer: int = 0,
+) -> Sheet:
+    """Return everything about one processor; `newer` is a later version in the library, or 0."""
+    spec = processor.spec
+    hint = (
+        f" (version {newer} exists: flowctl library update {processor.network}/{processor.name})"
+        if newer
+        else ""
+    )
+    more = {
+        "requirements": ", ".join(spec.requirements),
+        "env": ", ".join(spec.env),
+        "labels": plain(spec.labels),
+        "run as": spec.run_as,
+        "container": spec.container.image,
+        "idle after": duration(spec.idle_after) if spec.idle_after else "",
+        "memory": size(spec.memory) if spec.memory else "",
+        "reserved memory": size(spec.resources.memory) if spec.resources.memory else "",
+        "reserved GPUs": str(spec.resources.gpu) if spec.resources.gpu else "",
+        "copy of": f"{spec.original.network}/{spec.original.name}" if spec.original else "",
+        "library": f"{spec.library}{hint}",
+        "group": spec.group,
+        "description": spec.description,
+    }
+    texts = [("Code", spec.source.code)] if spec.source.code else []
+    if processor.error:
+        texts.append(("Error", processor.error))
+    return Sheet(
+        kind="processor",
+        name=processor.name,
+        properties=properties(PROCESSORS, processor, now)
+        + tuple((key, value) for key, value in more.items() if value and value != NOTHING),
+        document={**documented(processor), "sockets": [socket.name for socket in own]},
+        tables=(("Sockets", sockets(own, now)), *tables),
+        texts=tuple(texts),
+    )
+
+
+def socket_sheet(
+    socket: Socket,
+    own_plugs: Sequence[Plug],
+    now: datetime,
+    joins: Table | None = None,
+    queues: Table | None = None,
+) -> Sheet:
+    """Return everything about one socket: arguments, plugs, joins and queues."""
+    inbound = [plug for plug in own_plugs if plug.spec.target == socket.name]
+    outbound = [plug for plug in own_plugs if plug.spec.source == socket.name]
+    tables = [("Plugs in", plugs(inbound, now)), ("Plugs out", plugs(outbound, now))]
+    tables += [("Joins", joins)] if joins else []
+    tables += [("Queues", queues)] if queues else []
+    texts = []
+    if task := socket.task:
+        tables.insert(0, ("Arguments", build("arguments", ARGUMENTS, task.arguments, now)))
+        texts.append(_code(task))
+    return Sheet(
+        kind="socket",
+        name=socket.name,
+        properties=properties(SOCKETS, socket, now),
+        document=builtin(socket)
+        | ({"joins": list(joins.items)} if joins else {})
+        | ({"queues": list(queues.items)} if queues else {}),
+        tables=tuple(item for item in tables if item[1].rows),
+        texts=tuple(item for item in texts if item[1]),
+    )
+
+
+def plug_sheet(
+    plug: Plug, source: Socket, target: Socket, now: datetime, queues: Table | None = None
+) -> Sheet:
+    """Return everything about one plug, with its queue."""
+    return Sheet(
+        kind="plug",
+        name=plug.name,
+        properties=(
+            *properties(PLUGS, plug, now),
+            ("source task", source.spec.task),
+            ("target task", target.spec.task),
+        ),
+        document=builtin(plug) | ({"queues": list(queues.items)} if queues else {}),
+        tables=(("Queue", queues),) if queues else (),
+    )
+
+
+def task_sheet(task: Task, users: Sequence[Socket], now: datetime) -> Sheet:
+    """Return everything about one task; its code is the override where there is one."""
+    return Sheet(
+        kind="task",
+        name=task.name,
+        properties=properties(TASKS, task, now),
+        document=builtin(task),
+        tables=(
+            ("Arguments", build("arguments", ARGUMENTS, task.arguments, now)),
+            ("Sockets", sockets(users, now)),
+        ),
+        texts=(_code(task),) if task.code or task.source else (),
+    )
+
+
+def _code(task: Task) -> tuple[str, str]:
+    return ("Code, overridden", task.code) if task.code else ("Code", task.source)
+
+
+def properties(
+    fields: Sequence[Field], thing: object, now: datetime
+) -> tuple[tuple[str, str], ...]:
+    """Return the fields of one object as pairs; those that hold nothing are left out."""
+    pairs = ((field, field.value(thing)) for field in fields)
+    shown = (
+        (field.key.removesuffix("_at").replace("_", " "), _property(field, value, now))
+        for field, value in pairs
+    )
+    return tuple((key, text) for key, text in shown if text not in ("", NOTHING))
+
+
+def row_sheet(
+    kind: str,
+    name: str,
+    fields: Sequence[Field],
+    thing: object,
+    now: datetime,
+    *tables: tuple[str, Table],
+) -> Sheet:
+    """Return the columns of an object as its details, with tables of related objects."""
+    (document,) = build(kind, fields, [thing], now, name=lambda _: name).items
+    return Sheet(kind, name, properties(fields, thing, now), document, tables)
+
+
+def _property(field: Field, value: object, now: datetime) -> str:
+    if isinstance(value, datetime):
+        return f"{clock_time(value)} ({age(value, now)})"
+    if isinstance(value, Lock):
+        return value.sentence.removeprefix("locked ")
+    if field.show is _short:  # the other lines are in a separate section
+        return plain(value).partition("\n")[0]
+    return field.show(value, now)
+
+
+def tree(topology: Topology, hosts: Mapping[str, Sequence[tuple[str, str]]]) -> str:
+    """Return a network as the indented text that `ls network NAME` prints.
+
+    `hosts` maps the name of a processor to its (node, worker) pairs; a processor without workers is
+    listed under placeholders.
+    """
+    lines = [f"network::{topology.network.name}"]
+    places: dict[str, dict[str, list[Processor]]] = {}
+    for processor in topology.processors:
+        for node, worker in hosts.get(processor.name) or [("-", "-")]:
+            places.setdefault(node, {}).setdefault(worker, []).append(processor)
+    for node in sorted(places):
+        lines += [_rung(2, "node", node), _rung(4, "agent", node.removesuffix(".node"))]
+        for worker in sorted(places[node]):
+            lines.append(_rung(6, "worker", worker))
+            for processor in places[node][worker]:
+                lines += _processor_tree(topology, processor)
+    return "\n".join(lines) + "\n"
+
+
+def _processor_tree(topology: Topology, processor: Processor) -> list[str]:
+    lines = [_rung(8, "processor", processor.name)]
+    for socket in topology.sockets:
+        if socket.processor == processor.name:
+            lines += _socket_tree(topology, processor, socket)
+    return lines
+
+
+def _socket_tree(topology: Topology, processor: Processor, socket: Socket) -> list[str]:
+    module = processor.spec.source.module or processor.spec.source.kind
+    lines = [
+        _rung(10, "socket", socket.name),
+        _rung(12, "task", f"{processor.name}.{socket.spec.task}"),
+        _rung(14, "module", module),
+        _rung(17, "function", socket.spec.task),
+    ]
+    for plug in topology.plugs:
+        if plug.spec.source == socket.name:
+            lines += _plug_tree(plug)
+    arguments = [item.name for item in socket.task.arguments] if socket.task else []
+    fed = [plug.spec.argument for plug in topology.plugs if plug.spec.target == socket.name]
+    for argument in dict.fromkeys([*arguments, *(name for name in fed if name)]):
+        lines.append(_rung(20, "argument", argument))
+        for plug in topology.plugs:
+            if plug.spec.target == socket.name and plug.spec.argument == argument:
+                lines += _plug_tree(plug)
+    return lines
+
+
+def _plug_tree(plug: Plug) -> list[str]:
+    error = " (on error)" if plug.spec.kind is PlugKind.ERROR else ""
+    return [
+        _rung(22, "plug", plug.name + error),
+        _rung(24, "source", plug.spec.source),
+        _rung(24, "target", plug.spec.target),
+    ]
+
+
+def _rung(indent: int, word: str, name: str) -> str:
+    return f"{' ' * indent}{word}::{name}"
+
+
+def document_of(topology: Topology) -> Document:
+    """Return a whole network as one JSON document."""
+    return {
+        **builtin(topology.network),
+        "processors": documented(topology.processors),
+        "sockets": builtin(topology.sockets),
+        "plugs": builtin(topology.plugs),
+    }

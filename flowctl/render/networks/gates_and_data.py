@@ -1,0 +1,20 @@
+"""Tables of gates and of the objects of data processors."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from flowctl.render.basics.table import Field, attributes, build
+
+GATES = (
+    *attributes("name network gate"),
+    Field("waiting", right=True),
+    Field("status"),
+)
+OBJECTS = (
+    Field("name", title="OBJECT"),
+    Field("socket"),
+)
+gates = partial(build, "gates", GATES)
+
+objects = partial(build, "objects", OBJECTS)

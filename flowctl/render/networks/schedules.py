@@ -1,0 +1,29 @@
+"""The table of schedules with their last and next calls."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from functools import partial
+from typing import Any
+
+from flowctl.model.networks.schedule_text import schedule_text
+from flowctl.render.basics.table import Field, attributes, build, short
+from flowctl.text.formatting import age, clock_time
+
+
+def _moment(value: Any, _now: datetime) -> str:
+    return clock_time(value, "seconds")
+
+
+SCHEDULES = (
+    Field("socket", lambda row: row.name),
+    *attributes("network status"),
+    Field("schedule", lambda row: schedule_text(row.schedule)),
+    Field("timezone", lambda row: row.schedule.timezone, wide=True),
+    Field("next", show=_moment),
+    Field("last", show=age),
+    Field("catchup", lambda row: row.schedule.catchup),
+    Field("overlap", lambda row: row.schedule.overlap, wide=True),
+    Field("payload", lambda row: row.schedule.payload, short(48)),
+)
+schedules = partial(build, "schedules", SCHEDULES)

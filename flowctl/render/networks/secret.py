@@ -1,0 +1,29 @@
+"""Table of secrets."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+from typing import Any
+
+from flowctl.model.networks.secret import ListedSecret
+from flowctl.render.basics.table import Field, Table, build
+from flowctl.text.formatting import age
+
+
+def secrets(found: Sequence[ListedSecret], now: datetime) -> Table:
+    """Return the table of secrets; their names can be used with `flowctl secret`."""
+    return build("secrets", _SECRETS, found, now, name=lambda item: f"{item.network}/{item.name}")
+
+
+def _updated(value: Any, now: datetime) -> str:
+    return age(value, now) if value else "no value"
+
+
+_SECRETS = (
+    Field("name"),
+    Field("network"),
+    Field("used_by", show=lambda value, _now: ", ".join(value) or "-"),
+    Field("updated_at", show=_updated, title="UPDATED"),
+    Field("updated_by", show=lambda value, _now: value or "-"),
+)

@@ -1,0 +1,57 @@
+"""Versions of networks: a table, and everything about one version."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+
+from flowctl.model.cluster.journal import Entry
+from flowctl.recipe.changes.diff import Changes
+from flowctl.render.basics.table import Field, Sheet, Table, build
+from flowctl.render.networks.changes import diff_text, plan_document
+from flowctl.text.formatting import age, clock_time, one_line
+
+
+def versions(found: Sequence[Entry], now: datetime, processor: str = "") -> Table:
+    """Return the table of versions of networks, or of a processor."""
+
+    def name(entry: Entry) -> str:
+        return f"{entry.network}{processor and f'/{processor}'}@{entry.version}"
+
+    return build("versions", (Field("name", name), *_FIELDS), found, now, name=name)
+
+
+def version_sheet(
+    name: str, entry: Entry, changes: Changes, later: Changes, now: datetime
+) -> Sheet:
+    """Return everything about a version: what it changed, and what was changed since then."""
+    pairs = (
+        ("version", name),
+        ("at", f"{clock_time(entry.at)} ({age(entry.at, now)} ago)"),
+        ("who", entry.who),
+        ("command", entry.command),
+        ("comment", entry.comment or "-"),
+        ("change", f"{entry.id} of flowctl history"),
+    )
+    document = versions([entry], now).items[0] | {
+        "name": name,
+        "changes": plan_document(changes, {}, None)["changes"],
+        "later": plan_document(later, {}, None)["changes"],
+    }
+    texts = (
+        ("Changes", diff_text(changes, "before", name) or "none\n"),
+        ("Changed since then", diff_text(later, name, "now") or "nothing\n"),
+    )
+    return Sheet(kind="version", name=name, properties=pairs, document=document, texts=texts)
+
+
+_FIELDS = (
+    Field("number", lambda entry: entry.version, right=True, wide=True),
+    Field("network", wide=True),
+    Field("at", show=age, title="AGE"),
+    Field("who"),
+    Field("action", wide=True),
+    Field("result", show=lambda value, _now: one_line(value, 70), title="CHANGE"),
+    Field("comment", show=lambda value, _now: one_line(value, 60) or "-"),
+    Field("change", lambda entry: entry.id, right=True, wide=True, title="ID"),
+)

@@ -1,0 +1,1 @@
+"""Who may connect, and how: accounts, tokens, contexts and secrets."""

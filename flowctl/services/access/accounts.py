@@ -1,0 +1,342 @@
+"""Accounts: users of Postgres and RabbitMQ, always changed together.
+
+Each change is a transaction of the database, whose last step changes RabbitMQ. If that or the commit fails,
+RabbitMQ gets its previous state back. After a crash in between, the same command completes the change.
+Roles and users belong to their whole server: those of other installations are never changed.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import secrets
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from flowctl.broker.rabbit.management.permissions import is_unlimited
+from flowctl.config.addresses import with_login
+from flowctl.config.contexts import DEFAULT, Context
+from flowctl.errors import Conflict, Denied, FlowError, InvalidInput, NotFound, Refused, Unavailable
+from flowctl.model.cluster.access import DAEMONS, Account, Right, Role
+from flowctl.recipe.syntax.scalars import NAME
+from flowctl.services import change_log
+from flowctl.services.control import Control, current_user
+from flowctl.services.queues import queues
+from flowctl.text.formatting import first_of
+
+if TYPE_CHECKING:
+    from flowctl.broker.rabbit.management.management import RabbitAccounts, SavedUser
+
+
+def new(
+    control: Control,
+    name: str,
+    role: Role,
+    networks: Sequence[str] = (),
+    *,
+    granted: Sequence[Right] = (),
+    revoked: Sequence[Right] = (),
+    hides_payloads: bool = False,
+) -> Account:
+    """Return an account that does not exist yet."""
+    return Account(
+        name=name,
+        role=role,
+        networks=tuple(dict.fromkeys(networks)),
+        granted=tuple(dict.fromkeys(granted)),
+        revoked=tuple(dict.fromkeys(revoked)),
+        hides_payloads=hides_payloads,
+        created_by=control.author.who if control.author else current_user(),
+        created_at=control.clock.now(),
+    )
+
+
+def add(control: Control, account: Account, management: str = "") -> Context:
+    """Create an account, and return the context with its password, which is not stored.
+
+    `management` is the URL of the management API of RabbitMQ, if it is not the default one.
+
+    Raises:
+        Conflict: there is an account of this name, or a user that flowctl did not create.
+        InvalidInput: the account is limited in a way that its role does not support.
+        NotFound: a network does not exist.
+    """
+    users = _users(control, management)
+    if not re.fullmatch(NAME, account.name):
+        raise InvalidInput(f'invalid name "{account.name}"', remedy="use letters, digits, - and _")
+    _check(control, account)
+    password = secrets.token_urlsafe(24)
+
+    def insert() -> None:
+        if control.store.accounts.find(account.name):
+            raise Conflict(
+                f"account {account.name} already exists",
+                remedy=f"flowctl user update {account.name}, or flowctl user passwd {account.name}",
+            )
+        control.store.accounts.add(account, password)
+        _note(control, "add", account.name, f"{account.role} account {account.name} added")
+
+    _change(control, users, account, password, insert)
+    _declare_queues(control, account)
+    return context_of(control, account, password)
+
+
+def _declare_queues(control: Control, account: Account) -> None:
+    """Let a limited account send before any scheduler has run: it cannot create queues itself."""
+    flows = control.store.flows
+    with suppress(FlowError):  # the password must be returned in any case
+        for network in account.networks:
+            queues.declare(control, queues.specs_of(flows.sockets(network), flows.plugs(network)))
+
+
+def update(control: Control, account: Account, management: str = "") -> bool:
+    """Change the role, networks and rights of an account; its connections are closed.
+
+    Returns whether its present context can still send messages; if not, it needs a new password.
+
+    Raises:
+        InvalidInput: the account is limited in a way that its role does not support.
+        NotFound: the account or a network does not exist.
+    """
+    users = _users(control, management)
+    before = find(control, account.name)
+    _check(control, account)
+
+    def write() -> None:
+        check_managed(control, account.name)
+        control.store.accounts.update(account)
+        _note(control, "update", account.name, f"account {account.name} changed")
+
+    _change(control, users, account, "", write)
+    users.disconnect(account.name)
+    return is_unlimited(account) or not is_unlimited(before)
+
+
+def renew_password(control: Control, name: str, management: str = "") -> Context:
+    """Give an account a new password, and return its context; its connections are closed.
+
+    Raises:
+        NotFound: the account does not exist.
+    """
+    users = _users(control, management)
+    account, password = find(control, name), secrets.token_urlsafe(24)
+
+    def write() -> None:
+        check_managed(control, name)
+        control.store.accounts.set_password(name, password)
+        _note(control, "passwd", name, f"new password for account {name}")
+
+    _change(control, users, account, password, write)
+    users.disconnect(name)
+    return context_of(control, account, password)
+
+
+def delete(control: Control, name: str, management: str = "") -> str:
+    """Delete an account; its connections are closed at once.
+
+    Returns a sentence about what is kept because others use it; empty if nothing is.
+
+    Raises:
+        NotFound: the account does not exist.
+    """
+    users = _users(control, management)
+    find(control, name)
+    if (own := control.store.accounts.current()) and own.name == name:
+        raise Refused("you cannot delete your own account", remedy="ask another administrator")
+
+    def work() -> str:
+        manager = control.store.accounts.manager(name)
+        control.store.accounts.delete(name)
+        _note(control, "delete", name, f"account {name} deleted")
+        if manager:
+            return f"its role and its RabbitMQ user are kept for the installation in {manager}"
+        kept = []
+        if control.store.accounts.has_role(name):
+            kept.append(
+                "its role is kept without a login: it has objects or privileges outside this "
+                "installation, which a new account of this name would get"
+            )
+        if other := users.remove(name):
+            kept.append(f"its RabbitMQ user is kept for the installation in virtual host {other}")
+        return "; ".join(kept)
+
+    return control.store.accounts.locked(work)
+
+
+def check_managed(control: Control, name: str) -> None:
+    """Check that no other installation manages the role of an account.
+
+    Raises:
+        Conflict: one does, as when this is a copy of it on the same server.
+    """
+    if manager := control.store.accounts.manager(name):
+        raise Conflict(
+            f"the role of account {name} belongs to the installation in {manager}",
+            remedy="add an account with another name; if that installation is no longer in use, "
+            "run `flowctl db drop` there",
+        )
+
+
+def limited_to(control: Control, network: str) -> list[str]:
+    """Return the accounts and tokens that are limited to a network, as far as the user may list them."""
+    store = control.store
+    found = [f"account {item.name}" for item in store.accounts.listed() if network in item.networks]
+    with suppress(Denied):
+        found += [
+            f"token {item.name}" for item in store.tokens.listed() if network in item.networks
+        ]
+    return found
+
+
+def follow_network(control: Control, network: str) -> str:
+    """Let the accounts of a renamed network use its queues; return what is left to do, or an empty text."""
+    own = control.store.accounts.current()
+    remedy = "can send to it after an administrator has run `flowctl user update NAME`"
+    if control.token or (own and not own.may(Right.ADMINISTER)):
+        return (
+            f"accounts that are limited to it {remedy}; `flowctl doctor` lists them" if own else ""
+        )
+    found = [account for account in control.store.accounts.listed() if network in account.networks]
+    if not found or not control.settings.shared:
+        return ""
+    try:
+        users = _users(control, os.environ.get("FLOWCTL_MANAGEMENT", "").strip())
+    except Unavailable as error:
+        return f"{first_of([account.name for account in found])} {remedy}: {error.message}"
+    left = []
+    for account in found:
+        try:
+            check_managed(control, account.name)
+            if users.save(account.name):
+                users.put(account)
+                users.disconnect(account.name)
+        except (Conflict, InvalidInput, Unavailable):
+            left.append(account.name)
+    return f"{first_of(left)} {remedy}" if left else ""
+
+
+def problems(control: Control, management: str = "") -> Iterator[tuple[str, str]]:
+    """Yield what keeps accounts from working or from being changed, each with its remedy."""
+    from flowctl.broker.rabbit.management.management import RabbitAccounts
+
+    store, own = control.store, control.store.accounts.current()
+    is_administrator = own is None or own.may(Right.ADMINISTER)
+    if not control.settings.shared or not is_administrator or not store.accounts.listed():
+        return
+    if statement := store.accounts.missing_grant():
+        problem = (
+            "the owner of the tables lacks ADMIN OPTION to delete accounts or set their passwords"
+        )
+        yield problem, f"as a superuser of Postgres: {statement}"
+    managers = {
+        account: store.accounts.manager(account.name) for account in store.accounts.listed()
+    }
+    for manager in sorted(set(managers.values()) - {""}):
+        names = first_of([account.name for account in managers if managers[account] == manager])
+        problem = f"the roles of {names} belong to the installation in {manager}"
+        yield problem, "add accounts with other names"
+    managed = [account for account in managers if not managers[account]]
+    if outdated := RabbitAccounts(control.settings.broker, management).outdated(managed):
+        problem = f"the permissions of {first_of(outdated)} at RabbitMQ do not match their rights"
+        yield problem, "for each: flowctl user update NAME"
+
+
+def find(control: Control, name: str) -> Account:
+    """Return an account.
+
+    Raises:
+        NotFound: it does not exist.
+    """
+    if (account := control.store.accounts.find(name)) is None:
+        raise NotFound("account", name, remedy="flowctl user ls")
+    return account
+
+
+def check_logins_possible(control: Control) -> None:
+    """Check that this process may read tokens and accounts, to check those of its users.
+
+    Raises:
+        Denied: it uses an account that may not.
+    """
+    own = control.store.accounts.current()
+    if own is not None and own.role is not Role.API and not own.may(Right.ADMINISTER):
+        raise Denied(
+            f"account {own.name} ({own.role}) cannot check the logins of others",
+            remedy="use an account with the role api",
+        )
+
+
+def context_of(control: Control, account: Account, password: str) -> Context:
+    """Return the context with which an account uses this cluster."""
+    settings = control.settings
+    # Moving messages needs their content, so the scheduler does it for those who may not see that.
+    is_direct = is_unlimited(account) and (account.role in DAEMONS or not account.hides_payloads)
+    options = {} if is_direct else {"exchange": "network"}
+    return Context(
+        name=settings.context if settings.context != DEFAULT else account.name,
+        state=with_login(settings.state, account.name, password),
+        broker=with_login(settings.broker, account.name, password, **options),
+        network=account.networks[0] if len(account.networks) == 1 else "",
+        production=settings.production,
+    )
+
+
+def _users(control: Control, management: str) -> RabbitAccounts:
+    """Return the accounts at RabbitMQ, after checking that they can be changed.
+
+    Raises:
+        Refused: the state or the broker is a file.
+    """
+    control.may_write()
+    own = control.store.accounts.current()
+    if own is not None and not own.may(Right.ADMINISTER):  # that of a daemon
+        raise Denied(f"account {own.name} may not manage accounts", remedy="ask an administrator")
+    if not control.settings.shared:
+        raise Refused(
+            "accounts need Postgres and RabbitMQ: the only account of a SQLite file is its owner",
+            remedy="move the cluster: flowctl backup, then flowctl restore with the URLs of both servers",
+        )
+    from flowctl.broker.rabbit.management.management import RabbitAccounts
+
+    users = RabbitAccounts(control.settings.broker, management)
+    users.check()
+    return users
+
+
+def _check(control: Control, account: Account) -> None:
+    for network in account.networks:
+        control.store.flows.network(network)
+    if account.networks and account.role in DAEMONS:
+        raise InvalidInput(
+            f"an account with the role {account.role} cannot be limited to networks",
+            remedy="omit --network",
+        )
+
+
+def _change(
+    control: Control,
+    users: RabbitAccounts,
+    account: Account,
+    password: str,
+    write: Callable[[], None],
+) -> None:
+    """Change an account in the database by `write`, then its user at RabbitMQ."""
+    saved: list[SavedUser | None] = []
+
+    def work() -> None:
+        write()
+        saved.append(users.save(account.name))
+        users.put(account, password)
+
+    try:
+        control.store.accounts.locked(work)
+    except BaseException:
+        if saved:
+            with suppress(Unavailable):
+                users.restore(account.name, saved[0])
+        raise
+
+
+def _note(control: Control, action: str, name: str, result: str) -> None:
+    change_log.note(control, action, f"flowctl user {action} {name}", (f"user/{name}",), result)

@@ -1,0 +1,215 @@
+"""Contexts in the user's configuration file, edited without changing the rest of it.
+
+tomlkit keeps comments and order; it is loaded only for writing.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import tempfile
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from msgspec import structs
+
+from flowctl.config import toml_source
+from flowctl.config.contexts import DEFAULT, Context, check, contexts_in
+from flowctl.config.settings import Settings, known_contexts, redact
+from flowctl.errors import Conflict, InvalidInput, Misconfigured, NotFound
+from flowctl.text import texts
+
+if TYPE_CHECKING:
+    from tomlkit import TOMLDocument
+
+
+def listed(settings: Settings) -> list[Context]:
+    """Return all contexts, the default one first."""
+    return [Context(DEFAULT), *known_contexts(settings.paths.config).values()]
+
+
+def names(settings: Settings) -> list[str]:
+    """Return the names of all contexts."""
+    return [context.name for context in listed(settings)]
+
+
+def find(settings: Settings, name: str) -> Context:
+    """Return a context.
+
+    Raises:
+        NotFound: there is none of that name.
+    """
+    for context in listed(settings):
+        if context.name == name:
+            return context
+    raise NotFound("context", name, remedy="flowctl context ls")
+
+
+def place(context: Context) -> str:
+    """Return the location of a context, without passwords."""
+    if context.home:
+        return context.home
+    if context.state:
+        return redact(context.state)
+    return "settings without a context"
+
+
+def document(context: Context) -> dict[str, Any]:
+    """Return the settings of a context, without passwords."""
+    said = structs.asdict(context)
+    return said | {"state": redact(context.state), "broker": redact(context.broker)}
+
+
+def add(settings: Settings, context: Context, *, replace: bool = False) -> None:
+    """Add a context to the file.
+
+    Raises:
+        Conflict: there is one of that name, and it is not to be replaced.
+        InvalidInput: it cannot be used.
+    """
+    check(context)
+    if not replace and context.name in names(settings):
+        raise Conflict(
+            f"context {context.name} already exists", remedy="use --replace to overwrite it"
+        )
+
+    def change(file: TOMLDocument) -> None:
+        file.setdefault("contexts", _table(super_table=True))
+        table = _table(super_table=False)
+        table.update(values(context))
+        file["contexts"][context.name] = table
+
+    _rewrite(settings.paths.config, change)
+
+
+def remove(settings: Settings, name: str) -> None:
+    """Remove a context from the file; the cluster is not changed.
+
+    Raises:
+        NotFound: there is none of that name.
+    """
+    if name == DEFAULT:
+        raise Conflict(f"{DEFAULT} cannot be removed: it stands for the settings without a context")
+    find(settings, name)
+
+    def change(file: TOMLDocument) -> None:
+        del file["contexts"][name]
+        if file.get("context") == name:
+            del file["context"]
+
+    _rewrite(settings.paths.config, change)
+
+
+def use(settings: Settings, name: str) -> None:
+    """Set the default context.
+
+    Raises:
+        NotFound: there is none of that name.
+    """
+    find(settings, name)
+
+    def change(file: TOMLDocument) -> None:
+        if name != DEFAULT:
+            file["context"] = name
+        elif "context" in file:
+            del file["context"]
+
+    _rewrite(settings.paths.config, change)
+
+
+def change_urls(config: Path, change: Callable[[str], str]) -> bool:
+    """Apply a function to the URLs in a configuration file; return whether one has changed.
+
+    Raises:
+        Misconfigured: the file cannot be read or written.
+    """
+
+    def places(document: Mapping[str, Any]) -> list[tuple[Any, str]]:
+        tables = [document, *document.get("contexts", {}).values()]
+        return [(table, name) for table in tables for name in ("state", "broker") if name in table]
+
+    found = [str(table[name]) for table, name in places(toml_source.read(config).document)]
+    changed = {url: new for url in found if (new := change(url)) != url}
+
+    def write(file: TOMLDocument) -> None:
+        for table, name in places(file):
+            if table[name] in changed:
+                table[name] = changed[table[name]]
+
+    if changed:
+        _rewrite(config, write)
+    return bool(changed)
+
+
+def values(context: Context) -> dict[str, str | bool]:
+    """Return the settings of a context that differ from the defaults, with passwords."""
+    said = {key: value for key, value in structs.asdict(context).items() if key != "name"}
+    return {key: value for key, value in said.items() if value}
+
+
+def written(context: Context) -> str:
+    """Return a context with its passwords as TOML, for `read`."""
+    lines = [f"{key} = {json.dumps(value)}" for key, value in values(context).items()]
+    return "\n".join([f"[contexts.{json.dumps(context.name)}]", *lines, ""])
+
+
+def read(text: str, place: str) -> list[Context]:
+    """Return the contexts in a text as `flowctl user add` prints it, in TOML or JSON.
+
+    Raises:
+        InvalidInput: it contains none.
+        Misconfigured: one of them is invalid.
+    """
+    try:
+        is_json = text.lstrip().startswith("{")
+        document = json.loads(text) if is_json else toml_source.parse(text, place).document
+    except ValueError as error:
+        raise InvalidInput(f"{place}: invalid JSON: {error}") from None
+    if found := contexts_in(document, Path(place)):
+        return list(found.values())
+    raise InvalidInput(
+        f"{place} contains no context", remedy="give the whole output of `flowctl user add`"
+    )
+
+
+def environment(context: Context) -> dict[str, str]:
+    """Return the variables with which a daemon uses the cluster of a context."""
+    return {"FLOWCTL_STATE": context.state, "FLOWCTL_BROKER": context.broker}
+
+
+def write_private(file: str, text: str) -> None:
+    """Write a new file that only its owner can read.
+
+    Raises:
+        InvalidInput: it exists or cannot be written.
+    """
+    try:
+        descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+        with os.fdopen(descriptor, "w", encoding="utf-8") as stream:
+            stream.write(text)
+    except OSError as error:
+        raise InvalidInput(f"cannot write {file}: {error.strerror}") from error
+
+
+def _table(*, super_table: bool) -> Any:
+    from tomlkit import table
+
+    return table(is_super_table=super_table)
+
+
+def _rewrite(config: Path, change: Callable[[TOMLDocument], None]) -> None:
+    """Change the file in one step, readable by its owner only: it may hold passwords."""
+    import tomlkit
+
+    config = config.resolve()  # it may be a symbolic link
+    try:
+        config.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+        file = tomlkit.parse(texts.read(config) if config.exists() else "")
+        change(file)
+        descriptor, name = tempfile.mkstemp(dir=config.parent, prefix=f".{config.name}.")
+        with os.fdopen(descriptor, "w", encoding="utf-8") as stream:
+            stream.write(tomlkit.dumps(file))
+        Path(name).replace(config)
+    except OSError as error:
+        raise Misconfigured(f"cannot write {config}: {error.strerror}") from error

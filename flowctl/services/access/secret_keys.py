@@ -1,0 +1,106 @@
+"""The file with the private keys that decrypt secrets: one key in each line, readable by its owner only.
+
+Hosts that run agents have a copy. A new key is added to the file, and the older ones stay in it for
+values that were encrypted with them.
+"""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from pathlib import Path
+
+from flowctl.errors import Malformed, Misconfigured, NotText, Refused
+from flowctl.model.networks.secret import Secret
+from flowctl.text import texts
+
+REMEDY = "copy the file from a host that has it: see Secrets in docs/accounts.md"
+
+
+class PrivateKeys:
+    """The keys in a file, which is read again when an unknown one is needed.
+
+    They stay known without the file: systemd removes it while it restarts the agent.
+    """
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._text = ""
+        with suppress(Misconfigured):  # reported if a key is needed
+            self._text = _text(path)
+
+    def decrypt(self, secret: Secret) -> str:
+        """Return the value of a secret.
+
+        Raises:
+            Refused: its key is not in the file, or it was not encrypted for this secret.
+            Misconfigured: the file cannot be used.
+        """
+        from flowctl.config import encryption  # loads slowly, and most processors have no secrets
+
+        name = f"{secret.network}/{secret.name}"
+        private = None
+        with suppress(Misconfigured):  # the file may have been repaired since
+            private = _by_id(self._text, self._path).get(secret.key_id)
+        if private is None:
+            self._text = _text(self._path)
+            private = _by_id(self._text, self._path).get(secret.key_id)
+        if private is None:
+            raise Refused(
+                f"secret {name} cannot be decrypted on this host: "
+                f"{self._path} does not contain key {secret.key_id}",
+                remedy=REMEDY,
+            )
+        try:
+            return encryption.decrypt(secret.encrypted, private, name)
+        except Malformed as error:
+            raise Refused(
+                f"secret {name} cannot be decrypted: {error.message}",
+                remedy=f"set it again: flowctl secret set {name}",
+            ) from error
+
+
+def read(path: Path) -> dict[str, str]:
+    """Return the private keys in a file by the ID of their public key; none if it does not exist.
+
+    Raises:
+        Misconfigured: it cannot be read, or contains something else.
+    """
+    return _by_id(_text(path), path)
+
+
+def add(path: Path, private: str) -> None:
+    """Add a private key to a file, which is created if necessary.
+
+    Raises:
+        Misconfigured: it cannot be written, or contains something else.
+    """
+    read(path)
+    try:
+        path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+        # Appended, so that two users who add a key at the same time keep both.
+        number = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
+        with os.fdopen(number, "a") as file:
+            file.write(f"{private}\n")
+            file.flush()
+            os.fsync(number)
+    except OSError as error:
+        raise Misconfigured(f"cannot write {path}: {error.strerror}") from error
+
+
+def _text(path: Path) -> str:
+    try:
+        return texts.read(path)
+    except FileNotFoundError:
+        return ""
+    except (OSError, NotText) as error:
+        raise Misconfigured(f"cannot read {path}: {error}", remedy=REMEDY) from error
+
+
+def _by_id(text: str, path: Path) -> dict[str, str]:
+    from flowctl.config import encryption
+
+    try:
+        return {encryption.id_of(encryption.public_key_of(line)): line for line in text.split()}
+    except Malformed as error:
+        raise Misconfigured(f"{path} does not contain keys for secrets", remedy=REMEDY) from error

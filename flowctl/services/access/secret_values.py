@@ -1,0 +1,278 @@
+"""Set, list and delete secrets, and create the keys that encrypt them."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Callable, Mapping
+
+from msgspec import structs
+
+from flowctl.config import encryption
+from flowctl.errors import InvalidInput, NotFound, Refused
+from flowctl.model.cluster.access import Right
+from flowctl.model.cluster.journal import Entry
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.model.networks.secret import (
+    MIN_LENGTH,
+    ListedSecret,
+    Secret,
+    SecretKey,
+    SecretReference,
+)
+from flowctl.recipe.syntax.scalars import NAME
+from flowctl.services import change_log
+from flowctl.services.access import secret_keys
+from flowctl.services.control import Control, current_user
+from flowctl.services.object_names import scope, split, the_network
+from flowctl.text.formatting import first_of, plural
+
+MAX_SIZE = 64 * 1024
+"""Maximum bytes of a value; Linux limits a variable to 128 KiB."""
+NEW_KEY = "flowctl secret new-key"
+REENCRYPT = "flowctl secret reencrypt"
+
+
+def set_value(control: Control, address: str, value: str) -> tuple[str, list[str]]:
+    """Set the value of a secret; return its full name, and the processors that use it.
+
+    They get new executors with the new value, while running calls end with the old one.
+
+    Raises:
+        InvalidInput: the name is invalid, or the value is (see `check_value`).
+        NotFound: the network does not exist.
+        Refused: this cluster of several hosts has no key yet, or another person locked a processor.
+    """
+    network, name = _address(control, address)
+    control.may_write(Right.DEVELOP, network)
+    if not re.fullmatch(NAME, name):
+        raise InvalidInput(f'invalid name "{name}"', remedy="use letters, digits, - and _")
+    check_value(value)
+    key, now = _encrypting_key(control), control.clock.now()
+    secret = Secret(
+        network=network,
+        name=name,
+        key_id=key.id,
+        encrypted=encryption.encrypt(value, key.public_key, f"{network}/{name}"),
+        version=1,
+        updated_by=control.who or current_user(),
+        updated_at=now,
+    )
+    try:
+        users = _recorded(control, "set", network, name, lambda: control.store.secrets.save(secret))
+    except NotFound as error:
+        error.remedy = "apply its recipe first; its processors wait for the secret"
+        raise
+    return f"{network}/{name}", users
+
+
+def check_value(value: str) -> None:
+    """Check that an environment variable can have this value, and that it can be masked in logs.
+
+    Raises:
+        InvalidInput: one of them is impossible; the message does not contain the value.
+    """
+    if not value:
+        raise InvalidInput("the value is empty")
+    if len(value) < MIN_LENGTH:
+        raise InvalidInput(
+            f"the value has fewer than {MIN_LENGTH} characters, so it would not be masked in logs",
+            remedy="choose a longer one, or write it into the recipe if it need not be secret",
+        )
+    if "\0" in value:
+        raise InvalidInput(
+            "the value contains a NUL character, which environment variables cannot contain",
+            remedy="encode it, for example with base64",
+        )
+    if (size := len(value.encode())) > MAX_SIZE:
+        raise InvalidInput(
+            f"the value has {size:,} bytes, the maximum is {MAX_SIZE:,}",
+            remedy="store a key that the function uses to fetch the data",
+        )
+
+
+def listed(control: Control, network: str = "") -> list[ListedSecret]:
+    """Return the secrets of a network (or of all), and those that recipes refer to but have no value."""
+    network = scope(control, network)
+    users = defaultdict[tuple[str, str], list[str]](list)
+    for processor in control.store.flows.processors(network):
+        for name in processor.spec.secrets():
+            users[processor.network, name].append(processor.name)
+    stored = {(item.network, item.name): item for item in control.store.secrets.listed(network)}
+    found = []
+    for key in sorted(stored.keys() | users.keys()):
+        secret = stored.get(key)
+        found.append(
+            ListedSecret(
+                network=key[0],
+                name=key[1],
+                used_by=tuple(users.get(key, ())),
+                updated_at=secret.updated_at if secret else None,
+                updated_by=secret.updated_by if secret else "",
+            )
+        )
+    return found
+
+
+def missing(control: Control, network: str) -> list[str]:
+    """Return the full names of the secrets that processors of a network use and that have no value."""
+    return [
+        f"{secret.network}/{secret.name}"
+        for secret in listed(control, network)
+        if secret.updated_at is None
+    ]
+
+
+def delete(control: Control, address: str, *, force: bool = False) -> str:
+    """Delete a secret and return its full name.
+
+    Raises:
+        NotFound: it does not exist.
+        Refused: processors use it, and `force` is false.
+    """
+    network, name = _address(control, address)
+    control.may_write(Right.DEVELOP, network)
+    users = [
+        processor.name
+        for processor in control.store.flows.processors(network)
+        if name in processor.spec.secrets()
+    ]
+    known = {secret.name for secret in control.store.secrets.listed(network)}
+    if users and name in known and not force:
+        raise Refused(
+            f"secret {network}/{name} is used by {plural(len(users), 'processor')}: {first_of(users)}",
+            remedy="remove it from their recipe, or add --force; they cannot run without it",
+        )
+    _recorded(control, "rm", network, name, lambda: control.store.secrets.delete(network, name))
+    return f"{network}/{name}"
+
+
+def new_key(control: Control) -> SecretKey:
+    """Create a key that encrypts all values set from now on; this machine gets its private part.
+
+    Raises:
+        Misconfigured: the file for private keys cannot be written.
+    """
+    control.may_write()
+    key = _create_key(control, only_first=False)
+    change_log.note(control, "add", NEW_KEY, (f"secret-key/{key.id}",), "key for secrets created")
+    return key
+
+
+def reencrypt(control: Control) -> tuple[str, list[str]]:
+    """Encrypt all values with the newest key; return its ID, and the names of those that had an older one.
+
+    This machine needs the private parts of all these keys. Running functions are not interrupted.
+
+    Raises:
+        Refused: a key is missing here; nothing was changed.
+        Denied: the account is limited to networks, so that older keys would still be in use.
+    """
+    control.may_write(Right.DEVELOP)
+    newest, file = _encrypting_key(control), control.settings.secret_keys
+    if newest.id not in secret_keys.read(file):
+        said = f"{file} does not contain the newest key {newest.id}"
+        raise Refused(said, remedy=secret_keys.REMEDY)
+    private = secret_keys.PrivateKeys(file)
+
+    def with_newest(secret: Secret) -> Secret:
+        if secret.key_id == newest.id:
+            return secret
+        value, place = private.decrypt(secret), f"{secret.network}/{secret.name}"
+        encrypted = encryption.encrypt(value, newest.public_key, place)
+        return structs.replace(secret, key_id=newest.id, encrypted=encrypted)
+
+    changed = control.store.secrets.reencrypt(with_newest)
+    if changed:
+        said = f"{plural(len(changed), 'secret')} encrypted again"
+        change_log.note(control, "update", REENCRYPT, (f"secret-key/{newest.id}",), said)
+    return newest.id, [f"{secret.network}/{secret.name}" for secret in changed]
+
+
+def keys_for_hosts(control: Control) -> str:
+    """Return the private keys of this cluster for hosts that run agents; the first one is created.
+
+    It is empty if only other machines have them.
+    """
+    if not control.store.secrets.encryption_keys():
+        _create_key(control, only_first=True)
+    here = secret_keys.read(control.settings.secret_keys)
+    known = (key.id for key in control.store.secrets.encryption_keys())
+    return "".join(f"{here[key_id]}\n" for key_id in known if key_id in here)
+
+
+def provide(control: Control, spec: NetworkSpec, environ: Mapping[str, str]) -> None:
+    """Set the secrets of a network that have no value, from the variables that will contain them.
+
+    For a run in a private instance, where nobody could set them.
+
+    Raises:
+        Refused: a variable is not set.
+        InvalidInput: a variable has a value that a secret cannot have.
+    """
+    wanted = {
+        value.secret: variable
+        for processor in spec.processors
+        for variable, value in processor.env.items()
+        if isinstance(value, SecretReference)
+    }
+    known = {secret.name for secret in control.store.secrets.listed(spec.name)}
+    for name in sorted(wanted.keys() - known):
+        if not (value := environ.get(wanted[name])):
+            raise Refused(
+                f'secret "{name}" has no value in this run',
+                remedy=f"set the environment variable {wanted[name]}",
+            )
+        try:
+            set_value(control, f"{spec.name}/{name}", value)
+        except InvalidInput as error:
+            message = f"environment variable {wanted[name]}: {error.message}"
+            raise InvalidInput(message, remedy=error.remedy) from error
+
+
+def _address(control: Control, address: str) -> tuple[str, str]:
+    network, name = split(control, address)
+    return network or the_network(control), name
+
+
+def _encrypting_key(control: Control) -> SecretKey:
+    if keys := control.store.secrets.encryption_keys():
+        return keys[0]
+    if not control.settings.state.startswith("sqlite:"):
+        raise Refused(
+            "this cluster has no key for secrets yet",
+            remedy=f"{NEW_KEY}, as an administrator on a host that runs an agent",
+        )
+    # Agents can only be on this machine, and read the file that is written here.
+    return _create_key(control, only_first=True)
+
+
+def _create_key(control: Control, *, only_first: bool) -> SecretKey:
+    private = encryption.new_private_key()
+    public = encryption.public_key_of(private)
+    # Before the public key is known: nobody encrypts a value that no host could decrypt.
+    secret_keys.add(control.settings.secret_keys, private)
+    key = SecretKey(id=encryption.id_of(public), public_key=public, created_at=control.clock.now())
+    return control.store.secrets.add_key(key, only_first=only_first)
+
+
+def _recorded(
+    control: Control, verb: str, network: str, name: str, act: Callable[[], list[str]]
+) -> list[str]:
+    """Change a secret by `act`, and record that without the value, in one transaction.
+
+    Raises:
+        Refused: another person locked the network, or a processor that uses the secret.
+    """
+    action, done = {"set": ("update", "set"), "rm": ("delete", "deleted")}[verb]
+
+    def work() -> tuple[list[str], Entry | None]:
+        users = act()
+        if control.author is None:
+            return users, None
+        command = f"flowctl secret {verb} {network}/{name}"
+        entry = change_log.entry_of(control, action, command, network)
+        objects = (f"secret/{name}", *(f"processor/{user}" for user in users))
+        return users, structs.replace(entry, objects=objects, result=f"secret {name} {done}")
+
+    return control.store.journal.keep(work)

@@ -1,0 +1,1 @@
+"""Making calls: send, wait, cancel, retry and schedule."""

@@ -1,0 +1,123 @@
+"""A function as a target: every socket that runs it, the least busy of them, or all of them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from msgspec import Struct
+
+from flowctl.errors import InvalidInput
+from flowctl.model.calls.messages import Payload
+from flowctl.model.ids import CallId, call_ids, new_id
+from flowctl.model.networks.flow import Socket
+from flowctl.services.calls import calls
+from flowctl.services.control import Control
+from flowctl.services.networks import sockets
+from flowctl.services.queues import queues
+
+
+class Target(Struct, frozen=True, kw_only=True):
+    """What an address names: a socket, or all sockets that run a function."""
+
+    sockets: Sequence[Socket]
+    scope: str
+    """The scope of a key, independent of the socket that a message is sent to."""
+    key: str = ""
+
+    def ids(self, positions: Iterable[int]) -> list[CallId]:
+        """Return the ids of the calls at these positions of a send."""
+        return call_ids(self.scope, self.key, positions)
+
+
+def target_of(control: Control, function: str, key: str = "") -> Target:
+    """Return the sockets that run `MODULE.TASK`.
+
+    Raises:
+        NotFound: no socket runs it; the message offers the nearest function.
+    """
+    scope = f"function/{control.settings.network}/{function}"
+    return Target(sockets=hosts(control, function), scope=scope, key=key)
+
+
+def hosts(control: Control, function: str) -> list[Socket]:
+    """Return the sockets that run `MODULE.TASK` (or `MODULE:CLASS.TASK`), by name; at least one.
+
+    Raises:
+        NotFound: no socket runs it; the message offers the nearest function.
+    """
+    module, dot, task = function.rpartition(".")
+    if not dot or not module or not task:
+        raise InvalidInput(f'invalid function "{function}"', remedy="write function/MODULE.TASK")
+    first = sockets.of_function(control, module, task)
+    modules = {
+        (processor.network, processor.name): processor.spec.source.module
+        for processor in control.store.flows.processors(control.settings.network)
+    }
+
+    def runs_it(socket: Socket) -> bool:
+        place = modules.get((socket.network, socket.processor), "")
+        return socket.spec.task == task and module in (place, place.partition(":")[0])
+
+    found = [socket for socket in sockets.listed(control) if runs_it(socket)]
+    return sorted(found, key=lambda socket: (socket.network, socket.name)) or [first]
+
+
+def balanced(control: Control, targets: Sequence[Socket], count: int) -> list[Socket]:
+    """Return the socket that each of `count` messages goes to, which evens out the queues."""
+    if len(targets) == 1:
+        return [targets[0]] * count
+    queues.declare(control, [spec for target in targets for spec in queues.socket_specs(target)])
+    depth = control.broker.depth([target.queue for target in targets])
+    load = [depth[target.queue].ready + depth[target.queue].unacked for target in targets]
+    chosen = []
+    for _ in range(count):
+        least = load.index(min(load))
+        load[least] += 1
+        chosen.append(targets[least])
+    return chosen
+
+
+def send(
+    control: Control,
+    targets: Sequence[Socket],
+    payloads: Sequence[Payload],
+    *,
+    key: str = "",
+    ids: Sequence[CallId] = (),
+    delay: float = 0.0,
+) -> list[tuple[CallId, Socket]]:
+    """Send each payload to the least busy of the sockets; return the calls in the order given.
+
+    `key` and `ids` are as for `calls.messages`.
+
+    Raises:
+        PublishFailed: a queue refused some.
+    """
+    chosen = balanced(control, targets, len(payloads))
+    ids = ids or call_ids("", "", range(len(payloads)))
+    for target in targets:
+        mine = [index for index, socket in enumerate(chosen) if socket is target]
+        some, theirs = [payloads[index] for index in mine], [ids[index] for index in mine]
+        calls.send(control, target, some, key=key, ids=theirs, delay=delay)
+    return list(zip(ids, chosen, strict=True))
+
+
+def broadcast(
+    control: Control,
+    targets: Sequence[Socket],
+    payloads: Sequence[Payload],
+    *,
+    delay: float = 0.0,
+    run_id: str = "",
+) -> list[tuple[CallId, Socket]]:
+    """Send each payload to every socket, all in one run.
+
+    Raises:
+        PublishFailed: a queue refused some.
+    """
+    run_id = run_id or new_id()
+    return [
+        (call_id, target)
+        for target in targets
+        for call_id in calls.send(control, target, payloads, run_id=run_id, delay=delay)
+    ]

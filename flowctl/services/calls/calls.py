@@ -1,0 +1,348 @@
+"""Send calls to sockets, and find and delete their records."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from contextvars import ContextVar
+from datetime import timedelta
+
+from msgspec import Struct, structs
+
+from flowctl.clock import within
+from flowctl.errors import (
+    CallFailed,
+    InvalidInput,
+    NotFound,
+    Refused,
+    StateUnavailable,
+)
+from flowctl.model.calls.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, CallFilter
+from flowctl.model.calls.calls import Answer, Call
+from flowctl.model.calls.messages import Message, Payload
+from flowctl.model.cluster.access import Right
+from flowctl.model.ids import CallId, RunId, alone, call_ids, is_id
+from flowctl.model.networks.embedding import EntrySocket, owner
+from flowctl.model.networks.flow import Socket, Track
+from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.services.calls import json_text
+from flowctl.services.calls.publishing import publish
+from flowctl.services.control import Control
+
+TRACEPARENT: ContextVar[str] = ContextVar("flowctl_traceparent", default="")
+"""The trace to which runs belong that are sent now: the W3C header of this name."""
+
+JSON = "application/json"
+TEXT = "text/plain"
+BYTES = "application/octet-stream"
+
+QUEUED = "the call waits in its queue"
+UNHEARD = "nothing is on record: the call waits in its queue, or its record is gone"
+"""The same for a call from elsewhere, which may have ended long ago or never existed."""
+_SENTENCES = {
+    CallStatus.QUEUED: "the call was sent again and waits in its queue",
+    CallStatus.RETRYING: "the call is retrying: it waits for its next attempt",
+    CallStatus.JOINED: "its value was used by a call of another run",
+}
+WAITS_AGAIN = (_SENTENCES[CallStatus.QUEUED], _SENTENCES[CallStatus.RETRYING])
+"""The sentences about a recorded call whose message waits for a worker."""
+_KEY_CHECK = 2.0
+"""Seconds that a send with a key waits for the database."""
+
+
+class KeyCheck(Struct, frozen=True):
+    """What earlier sends with the same key mean for some messages."""
+
+    to_send: Sequence[Message]
+    cancelled: Sequence[CallId] = ()
+    """The calls that a user has cancelled."""
+
+
+def json_payload(text: str | bytes, *, argument: str = "") -> Payload:
+    """Return a payload of valid JSON text.
+
+    Raises:
+        InvalidInput: it is no JSON; the message says where.
+    """
+    return Payload(body=json_text.normalized(text), argument=argument)
+
+
+def text_payload(text: str) -> Payload:
+    """Return a payload that is a JSON string."""
+    return Payload(body=json.dumps(text, ensure_ascii=False).encode())
+
+
+def bytes_payload(body: bytes) -> Payload:
+    """Return a payload of unchanged bytes."""
+    return Payload(body=body, content_type=BYTES)
+
+
+def line_payloads(lines: Iterable[bytes], form: Callable[[bytes], Payload]) -> Iterator[Payload]:
+    """Yield the payload of each line that is not blank.
+
+    Raises:
+        InvalidInput: one cannot be read; the message says which.
+    """
+    for number, line in enumerate(lines, 1):
+        if line.strip():
+            try:
+                yield form(line)
+            except InvalidInput as error:
+                message = f"line {number}: {error.message}"
+                raise InvalidInput(message, remedy=error.remedy) from error
+
+
+def send(
+    control: Control,
+    socket: Socket,
+    payloads: Sequence[Payload],
+    *,
+    key: str = "",
+    ids: Sequence[CallId] = (),
+    run_id: str = "",
+    delay: float = 0.0,
+) -> list[CallId]:
+    """Send payloads to a socket and return the IDs of their calls, once they are durable.
+
+    All sends with the same `key` run the function once while the call is on record, whatever became of
+    it. Payloads for arguments share a run, so that they meet in a join by run. `ids` is as for `messages`.
+
+    Raises:
+        PublishFailed: the queue refused some.
+        Refused: the key belongs to a cancelled call, so nothing would run.
+    """
+    made = messages(control, socket, payloads, key=key, ids=ids, run_id=run_id)
+    check = reuse_key(control, socket, made, delay=delay)
+    if check.cancelled and (len(check.cancelled) == len(made) or made[0].together):
+        raise cancelled_key(check.cancelled[0])
+    publish(control, socket, check.to_send, delay=delay)
+    return [message.id for message in made]
+
+
+def cancelled_key(call_id: CallId) -> Refused:
+    """Return the error for a send whose key belongs to a cancelled call."""
+    return Refused(
+        f"nothing was sent: the key belongs to call {call_id}, which was cancelled",
+        remedy="send it with another key",
+    )
+
+
+def reuse_key(
+    control: Control, socket: Socket, made: Sequence[Message], *, delay: float = 0.0
+) -> KeyCheck:
+    """Prepare to send messages with a key.
+
+    Earlier calls whose messages expired or were purged have never run, and are reopened. Workers recognize
+    repeats, but two kinds must not be sent: one would overtake its delayed original, and a delayed one could
+    outlast the record of the call that has run.
+    """
+    ids = [message.id for message in made if message.keyed]
+    if not ids:
+        return KeyCheck(made)
+    control.may_write(Right.SEND, socket.network)
+    traffic = control.store.traffic
+    # Messages are accepted while the database is unavailable; workers check the key in any case.
+    with suppress(StateUnavailable), within(_KEY_CHECK):
+        ended = traffic.ended(ids)
+        keys = [key for message in made for key in (message.run_id, alone(message.id))]
+        dropped = traffic.are_dropped(keys, network=socket.network)
+        cancelled = {
+            message.id for message in made if dropped & {message.run_id, alone(message.id)}
+        }
+        unrun = {call.id for call in ended if call.is_unrun}
+        if again := sorted(unrun - cancelled):
+            traffic.restore(again, sent_at=made[0].sent_at)
+        ran = {call.id: call.status for call in ended if not call.is_unrun}
+        repeats = control.store.timers.delayed(socket.queue, ids).union(ran if delay else ())
+        return KeyCheck(
+            [message for message in made if message.id not in repeats],
+            [
+                id_
+                for id_ in ids
+                if (ran[id_] is CallStatus.CANCELLED if id_ in ran else id_ in cancelled)
+            ],
+        )
+    return KeyCheck(made)
+
+
+def messages(
+    control: Control,
+    socket: Socket,
+    payloads: Sequence[Payload],
+    *,
+    key: str = "",
+    ids: Sequence[CallId] = (),
+    run_id: str = "",
+    reply_to: str = "",
+) -> list[Message]:
+    """Return the messages for payloads; their outcomes are sent to `reply_to`.
+
+    `ids` are the ids of the calls (`call_ids`), where the key belongs to more than this socket.
+    """
+    ids = ids or call_ids(socket.queue, key, range(len(payloads)))
+    together = ",".join(part.argument for part in payloads) if _are_arguments(payloads) else ""
+    common = Message(
+        id=CallId(""),
+        run_id=RunId(run_id or (ids[0] if together else "")),
+        body=b"",
+        together=together,
+        keyed=bool(key),
+        reply_to=reply_to,
+        sent_at=control.clock.now(),
+        traceparent=TRACEPARENT.get(),
+    )
+    return [
+        structs.replace(
+            common,
+            id=call_id,
+            run_id=common.run_id or RunId(call_id),
+            body=payload.body,
+            content_type=payload.content_type,
+            argument=payload.argument,
+        )
+        for payload, call_id in zip(payloads, ids, strict=True)
+    ]
+
+
+def _are_arguments(payloads: Sequence[Payload]) -> bool:
+    return len(payloads) > 1 and all(part.argument for part in payloads)
+
+
+def progress(control: Control, ids: Sequence[CallId]) -> tuple[Call | None, str]:
+    """Return the call that has an outcome, if any, and a sentence about their state."""
+    known = [call for call_id in ids if (call := _status(control, call_id))]
+    if known and all(call.status is CallStatus.JOINED for call in known):
+        known = _firing(control, known[-1]) or known
+    return next((call for call in known if is_outcome(call)), None), _sentence(known)
+
+
+def _firing(control: Control, joined: Call) -> list[Call]:
+    """Return the calls of the run that may have received the value of a joined one."""
+    same = CallFilter(network=joined.network, socket=joined.socket, run_id=joined.run_id)
+    found, _ = control.store.traffic.calls(same)
+    return [call for call in found if call.status is not CallStatus.JOINED]
+
+
+def _status(control: Control, call_id: CallId) -> Call | None:
+    with suppress(NotFound):
+        return control.store.traffic.call(call_id)
+    return None
+
+
+def is_outcome(call: Call) -> bool:
+    """Return whether a call has a result or a failure, which a value that joined has not."""
+    return call.status in TERMINAL and call.status is not CallStatus.JOINED
+
+
+def _sentence(known: Sequence[Call]) -> str:
+    if not known:
+        return QUEUED
+    call = known[-1]
+    if call.status in _SENTENCES:
+        return _SENTENCES[call.status]
+    if call.status is CallStatus.WAITING and call.started_at is not None:
+        return f"{call.socket} is running; flowctl trace {call.id} shows its progress"
+    if call.status is CallStatus.WAITING:
+        return "the value waits in a join: values of other arguments are missing"
+    return f"the call is {call.status}" + (f" on {call.worker}" if call.worker else "")
+
+
+def refuse_failed(call: Call | Answer) -> None:
+    """Raise `CallFailed` with the remote failure if the call failed."""
+    if call.status not in (CallStatus.FAILED, CallStatus.CANCELLED):
+        return
+    failure = call.failure
+    said = f"{failure.type}: {failure.message}" if failure else str(call.status)
+    raise CallFailed(
+        f"{call.socket} failed: {said}",
+        remedy=f"flowctl show call {call.id}",
+        kind=failure.type if failure else str(call.status),
+        traceback=failure.traceback if failure else "",
+        socket=call.socket,
+        call_id=call.id,
+    )
+
+
+def is_recorded(control: Control, socket: Socket) -> bool:
+    """Return whether the processor of a socket records all calls."""
+    return control.store.flows.processor(socket.processor, socket.network).spec.track is Track.ALL
+
+
+def refuse_unrecorded(control: Control, socket: Socket) -> None:
+    """Refuse to wait for a result that will not be recorded.
+
+    Raises:
+        Refused: the processor of this socket keeps no results, or one whose results leave the network that
+            the socket is an entry of.
+    """
+    exits = socket.exits if isinstance(socket, EntrySocket) else ()
+    for name in dict.fromkeys((socket.processor, *map(owner, exits))):
+        track = control.store.flows.processor(name, socket.network).spec.track
+        if track is not Track.ALL:
+            raise Refused(
+                f"{name} stores no results (track: {track})",
+                remedy="use `flowctl send`, or set `track: all`",
+            )
+
+
+def find(control: Control, name: str) -> Call:
+    """Return the call with this ID or unique beginning of an ID.
+
+    Raises:
+        NotFound: there is none.
+    """
+    try:
+        return control.store.traffic.call(name)
+    except NotFound as error:
+        if is_id(name):
+            hint = "it may still be queued, or its record expired (see `flowctl gc --dry-run`)"
+            raise NotFound("call", name, remedy=hint) from error
+        raise
+
+
+def is_dropped(control: Control, ids: Sequence[CallId], *, grace: float = 0.0) -> bool:
+    """Return whether unrecorded calls were cancelled at least `grace` seconds ago.
+
+    They lie in their queues until a worker gets there, and then are on record as cancelled.
+    """
+    before = control.clock.now() - timedelta(seconds=grace) if grace else None
+    return bool(control.store.traffic.are_dropped([*ids, *map(alone, ids)], before))
+
+
+def page(control: Control, wanted: CallFilter) -> tuple[list[Call], int]:
+    """Return a page of calls, and their total number.
+
+    Raises:
+        InvalidInput: they cannot be sorted as wanted; the remedy says how they can.
+    """
+    refuse_slow(wanted)
+    return control.store.traffic.calls(wanted)
+
+
+def refuse_slow(wanted: CallFilter) -> None:
+    """Raise `InvalidInput` if sorting would require reading all calls."""
+    key = wanted.sort.removeprefix("-")
+    narrow = wanted.run_id or wanted.parent or wanted.since or wanted.status
+    if not key or key in SORTED_AT_ONCE or (key in SORTED_IF_FEW and narrow):
+        return
+    few, always = ", ".join(SORTED_IF_FEW), ", ".join(SORTED_AT_ONCE)
+    if key in SORTED_IF_FEW:
+        raise InvalidInput(
+            f"sorting by {key} would read all calls",
+            remedy=f"select some with --since 1h, --run or --status, or sort by {always}",
+        )
+    raise InvalidInput(
+        f'cannot sort calls by "{key}"',
+        remedy=f"sort by {always}; with --since, --run or --status also by {few}",
+    )
+
+
+def run(control: Control, name: str) -> list[Call]:
+    """Return all calls of a run, given by its ID, that of a call, or the beginning of one.
+
+    Raises:
+        NotFound: there is neither such a run nor such a call.
+    """
+    calls = control.store.traffic.run(RunId(name))
+    return calls or control.store.traffic.run(find(control, name).run_id)

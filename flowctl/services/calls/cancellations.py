@@ -1,0 +1,196 @@
+"""Cancels calls and runs, and waits until no worker can start them any more.
+
+A cancellation has two steps, so that many of them wait only once: request all, then `await_workers`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import TypeVar
+
+from msgspec.structs import replace
+
+from flowctl.clock import SystemClock
+from flowctl.errors import BrokerUnavailable, NotFound, Refused, TimedOut
+from flowctl.model.calls.call_queries import Cancelled, CancelledCall, Unconfirmed
+from flowctl.model.calls.calls import Call
+from flowctl.model.cluster.access import Right
+from flowctl.model.ids import CallId, RunId, is_id
+from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.services import waiting
+from flowctl.services.calls import calls
+from flowctl.services.control import Control
+from flowctl.services.records import call_changes
+from flowctl.services.waiting import ConditionState
+
+T = TypeVar("T")
+
+PATIENCE = 10.0
+"""Seconds within which workers must confirm a cancellation."""
+OLDER_PATIENCE = 2.0
+"""The same for workers of earlier releases: they learn of it within about a second, but cannot confirm it."""
+
+_NONE = Unconfirmed()
+_TOO_LATE = (TERMINAL - {CallStatus.CANCELLED}) | {CallStatus.WAITING}
+
+
+def cancel(control: Control, name: str) -> CancelledCall:
+    """Cancel a call or canvas, and return the outcome.
+
+    Raises:
+        NotFound: it is not even an ID.
+        Refused: it has ended, or its value waits in a join.
+    """
+    call_id = request(control, name)
+    return outcome(control, call_id, await_workers(control, [call_id]))
+
+
+def cancel_run(control: Control, name: str) -> Cancelled:
+    """Cancel a run, given by its ID or that of a call: running, waiting and queued calls.
+
+    Raises:
+        NotFound: it is not even an ID.
+    """
+    gone = request_run(control, name)
+    return run_outcome(gone, await_workers(control, [gone]))
+
+
+def request(control: Control, name: str) -> CallId:
+    """Request the cancellation of a call or canvas, and return its ID.
+
+    Of a queued call there may be no record yet.
+
+    Raises:
+        NotFound: it is not even an ID.
+        Refused: it has ended, or its value waits in a join.
+    """
+    control.refuse_readonly()
+    found: Call | None = None
+    with suppress(*_unrecorded(name)):
+        found = calls.find(control, name)
+    call_id, traffic = found.id if found else CallId(name), control.store.traffic
+    is_canvas = found is not None and found.status is CallStatus.WAITING
+
+    def act() -> None:
+        if not is_canvas or not traffic.cancel_canvas(call_id):
+            traffic.cancel(call_id)
+
+    _recorded(control, f"call/{call_id}", [found] if found else _queued(control, name), act)
+    return call_id
+
+
+def request_run(control: Control, name: str) -> Cancelled:
+    """Request the cancellation of a run, given by its ID or that of a call.
+
+    An ID without any record is that of a send whose message is still queued.
+
+    Raises:
+        NotFound: it is not even an ID.
+    """
+    control.refuse_readonly()
+    found: list[Call] = []
+    with suppress(*_unrecorded(name)):
+        found = calls.run(control, name)
+    run_id = found[0].run_id if found else RunId(name)
+    act = partial(control.store.traffic.cancel_run, run_id)
+    return _recorded(control, f"run/{run_id}", found or _queued(control, name), act)
+
+
+def _queued(control: Control, name: str) -> list[Call]:
+    """Return a call without a record, if the right to cancel it depends on where it waits."""
+    if not control.networks and not control.store.journal.locks():
+        return []
+    from flowctl.services.calls import queued
+
+    control.may_write(Right.SEND, *control.limits())
+    try:
+        return [queued.find(control, name).call]
+    except (NotFound, BrokerUnavailable):
+        # The cancellation of a token applies to all networks, that of an account only to its own.
+        if control.networks:
+            raise
+        return []
+
+
+def _recorded(control: Control, subject: str, found: Sequence[Call], act: Callable[[], T]) -> T:
+    """Cancel a call or a run by `act`, and write the entry in the same transaction; `found` are its calls."""
+    control.may_write(Right.SEND, *({call.network for call in found} or control.limits()))
+
+    def work() -> T:
+        value = act()
+        call_changes.record(
+            control, "cancel", f"flowctl cancel {subject}", found, subject, "cancelled"
+        )
+        return value
+
+    return control.store.journal.locked(work)
+
+
+def _unrecorded(name: str) -> list[type[Exception]]:
+    """Return the error to ignore: a call with this ID may be queued."""
+    return [NotFound] if is_id(name) else []
+
+
+def await_workers(control: Control, requested: Sequence[CallId | Cancelled]) -> Unconfirmed:
+    """Wait until no worker will start what was requested to be cancelled; return those that did not confirm it."""
+    traffic, clock = control.store.traffic, SystemClock()
+    position, began = traffic.last_cancellation(), clock.monotonic()
+    left, silent = list(requested), Unconfirmed()
+
+    def look() -> ConditionState:
+        nonlocal silent
+        while left and _has_ended(control, left[-1]):
+            left.pop()
+        if not left:
+            silent = Unconfirmed()
+            return ConditionState(True, "")
+        late, older = traffic.unconfirmed(position)
+        silent = Unconfirmed(tuple(late), tuple(older))
+        waited = clock.monotonic() - began
+        return ConditionState(not late and (not older or waited >= OLDER_PATIENCE), "")
+
+    with suppress(TimedOut):
+        waiting.until(look, clock, timeout=PATIENCE)
+    return silent
+
+
+def _has_ended(control: Control, requested: CallId | Cancelled) -> bool:
+    """Return whether a worker recorded the end of a call, so that no other can start it."""
+    if isinstance(requested, Cancelled):
+        return False  # other calls of the run may be queued
+    with suppress(NotFound):
+        return _is_over(control.store.traffic.call(requested))
+    return False
+
+
+def _is_over(call: Call) -> bool:
+    """Return whether a worker ended the call; the steps of a canvas, which has no worker, may be queued."""
+    return call.status in TERMINAL and bool(call.worker)
+
+
+def run_outcome(gone: Cancelled, silent: Unconfirmed) -> Cancelled:
+    """Return what became of a run after its cancellation; `silent` is from `await_workers`."""
+    return replace(gone, unconfirmed=silent.workers, older_workers=silent.older)
+
+
+def outcome(control: Control, call_id: CallId, silent: Unconfirmed = _NONE) -> CancelledCall:
+    """Return what became of a call after its cancellation; `silent` is from `await_workers`.
+
+    Raises:
+        Refused: it had started, and ended or stored its value in a join before its worker cancelled it.
+    """
+    call: Call | None = None
+    with suppress(NotFound):
+        call = control.store.traffic.call(call_id)
+    if call and call.status in _TOO_LATE:
+        raise Refused(
+            f"call {call_id} of {call.socket} was not cancelled in time; status: {call.status}",
+            remedy=f"use `flowctl cancel --run {call_id}` to cancel its whole run with all queued calls",
+        )
+    if call and _is_over(call):
+        silent = _NONE
+    return CancelledCall(
+        id=call_id, call=call, unconfirmed=silent.workers, older_workers=silent.older
+    )

@@ -1,0 +1,258 @@
+"""Checks and sends canvases.
+
+The sender commits the tree and its first messages in one transaction, so the canvas continues if the
+sender fails: the scheduler publishes the remaining messages from the outbox.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+
+from msgspec import Struct
+
+from flowctl.clock import time_left
+from flowctl.errors import BrokerUnavailable, InvalidInput, PublishFailed
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.canvas import (
+    DEEPEST,
+    Canvas,
+    Follow,
+    Launch,
+    Node,
+    Pipeline,
+    Segment,
+    Step,
+    name_of,
+    nodes,
+)
+from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.inputs import keep
+from flowctl.model.calls.messages import Outgoing, Payload
+from flowctl.model.cluster.access import Right
+from flowctl.model.ids import CallId, RunId, call_ids
+from flowctl.model.networks.embedding import EntrySocket
+from flowctl.model.networks.flow import Socket
+from flowctl.model.states import CallStatus
+from flowctl.recipe.load.canvases import renamed
+from flowctl.recipe.syntax import expression
+from flowctl.services import object_names
+from flowctl.services.calls import publishing
+from flowctl.services.calls.calls import cancelled_key
+from flowctl.services.control import Control
+from flowctl.services.networks import sockets
+from flowctl.services.queues import queues
+
+MOST_NODES = 100_000
+"""The maximum number of nodes of a tree; a segment makes many calls with one node."""
+
+
+class Begun(Struct, frozen=True):
+    """Canvases ready to be sent."""
+
+    items: tuple[Finished, ...]
+    sockets: tuple[Socket, ...]
+    """The sockets that they call."""
+    expects_reply: bool = False
+    """Whether the outcomes are sent to the caller."""
+
+    def ids(self) -> list[CallId]:
+        """Return the calls that represent each canvas as a whole."""
+        return [item.call.id for item in self.items]
+
+
+def send(
+    control: Control,
+    program: Node,
+    payloads: Sequence[Payload],
+    *,
+    network: str = "",
+    key: str = "",
+    first: int = 0,
+) -> list[CallId]:
+    """Send each payload through a canvas; return the calls that represent each canvas as a whole.
+
+    They are durable when this returns. With `key`, repeated sends are recognised and run once.
+    `first` is the position of the first payload among all with that key.
+
+    Raises:
+        InvalidInput: the tree cannot be, or it is too large.
+        NotFound: there is no such socket.
+        Refused: the key belongs to a cancelled canvas.
+    """
+    begun = prepare(control, program, payloads, network=network, key=key, first=first)
+    start(control, begun)
+    ended = control.store.traffic.ended(begun.ids()) if key else []
+    if len(ended) == len(payloads) > 0 and all(
+        call.status is CallStatus.CANCELLED for call in ended
+    ):
+        raise cancelled_key(ended[0].id)
+    return begun.ids()
+
+
+def prepare(
+    control: Control,
+    program: Node,
+    payloads: Sequence[Payload],
+    *,
+    network: str = "",
+    key: str = "",
+    first: int = 0,
+    expects_reply: bool = False,
+) -> Begun:
+    """Return a canvas for each payload; with `expects_reply`, the outcomes are sent to this process.
+
+    Raises:
+        InvalidInput: the tree cannot be, or it is too large.
+        NotFound: there is no such socket.
+    """
+    program, home, known = resolved(control, whole(program), network)
+    now = control.clock.now()
+    reply_to = control.broker.reply_address(home) if expects_reply else ""
+    made = [
+        _begun(program, payload, CallId(_id(home, key, index)), home, now, reply_to)
+        for index, payload in enumerate(payloads, first)
+    ]
+    return Begun(tuple(made), tuple(known), expects_reply=bool(reply_to))
+
+
+def start(control: Control, begun: Begun) -> Follow:
+    """Send canvases; they are durable when this returns."""
+    control.may_write(Right.SEND, *{item.call.network for item in begun.items})
+    follow = control.store.traffic.conclude(begun.items)
+    _publish(control, [message for more in follow.values() for message in more], begun.sockets)
+    return follow
+
+
+def _id(network: str, key: str, index: int) -> str:
+    return call_ids(f"{network}.canvas", key, [index])[0]
+
+
+def _begun(
+    program: Node, payload: Payload, id_: CallId, network: str, now: datetime, reply_to: str
+) -> Finished:
+    canvas = Canvas(
+        id=id_,
+        run_id=id_,
+        network=network,
+        program=program,
+        name=name_of(program),
+        reply_to=reply_to,
+    )
+    root = Call(
+        id=id_,
+        run_id=RunId(id_),
+        parent="",
+        network=network,
+        socket=name_of(program),
+        plug="",
+        argument="",
+        status=CallStatus.WAITING,
+        attempt=1,
+        worker="",
+        agent="",
+        sent_at=now,
+        received_at=now,
+        started_at=now,
+        finished_at=None,
+        duration=None,
+        outputs=0,
+    )
+    launch = Launch(canvas=canvas, body=payload.body, content_type=payload.content_type)
+    return Finished(call=root, launch=launch, given=keep(payload.content_type, payload.body))
+
+
+def _publish(control: Control, outgoing: Sequence[Outgoing], known: Sequence[Socket]) -> None:
+    """Publish recorded messages; those that fail now are sent from the outbox later."""
+    for start in range(0, len(outgoing), publishing.BATCH):
+        some = outgoing[start : start + publishing.BATCH]
+        refused = _refused(control, some)
+        if "unroutable" in refused.values():
+            # Nobody has used the queue yet. It is made only now, as it nearly always is there.
+            queues.declare(
+                control, [socket_spec for one in known for socket_spec in queues.socket_specs(one)]
+            )
+            refused = _refused(control, some)
+        control.store.traffic.sent(
+            [message for message in some if message.message.id not in refused]
+        )
+
+
+def _refused(control: Control, outgoing: Sequence[Outgoing]) -> dict[str, str]:
+    try:
+        control.broker.publish(outgoing, timeout=time_left(publishing.PATIENCE))
+    except PublishFailed as error:
+        return error.reasons
+    except BrokerUnavailable as error:
+        return {message.message.id: str(error) for message in outgoing}
+    return {}
+
+
+def written(text: str) -> Node | None:
+    """Return the canvas of an expression, or None if the text is the name of a socket.
+
+    Raises:
+        InvalidInput: it is neither; the message names the position.
+    """
+    return expression.read(text) if expression.is_expression(text) else None
+
+
+def read(text: str) -> Node:
+    """Return the canvas of an expression.
+
+    Raises:
+        InvalidInput: the expression is invalid; the message names the position.
+    """
+    return expression.read(text)
+
+
+def whole(program: Node) -> Node:
+    """Return a tree whose root is a pattern: a single step is a pipeline of one."""
+    return Pipeline(steps=(program,)) if isinstance(program, Step) else program
+
+
+def resolved(control: Control, program: Node, network: str = "") -> tuple[Node, str, list[Socket]]:
+    """Return a tree with resolved socket names, its network, and its sockets.
+
+    Raises:
+        InvalidInput: it is too deep or too large, a segment has no size, or a step is a network.
+        NotFound: there is no such socket.
+    """
+    check(program)
+    wanted = {node.socket for _, node in nodes(program) if isinstance(node, Step)}
+    found = {name: sockets.find(control, _address(name, network)) for name in sorted(wanted)}
+    for name, socket in found.items():
+        if isinstance(socket, EntrySocket):
+            raise InvalidInput(
+                f"{name} is a network, which cannot be a step of a canvas",
+                remedy="connect it with plugs",
+            )
+    homes = {socket.network for socket in found.values()}
+    home = network or (homes.pop() if len(homes) == 1 else object_names.the_network(control))
+    named = {
+        name: socket.name if socket.network == home else f"{socket.network}/{socket.name}"
+        for name, socket in found.items()
+    }
+    return renamed(program, named), home, list(found.values())
+
+
+def _address(name: str, network: str) -> str:
+    return f"{network}/{name}" if network and "/" not in name else name
+
+
+def check(program: Node) -> None:
+    """Refuse a tree that cannot be.
+
+    Raises:
+        InvalidInput: it is too deep or too large, or a segment has no size.
+    """
+    for count, (depth, node) in enumerate(nodes(program)):
+        if depth > DEEPEST:
+            raise InvalidInput(f"the canvas is nested more than {DEEPEST} levels deep")
+        if count >= MOST_NODES:
+            raise InvalidInput(
+                f"this canvas has more than {MOST_NODES:,} steps",
+                remedy="use a segment to make many calls of one step",
+            )
+        if isinstance(node, Segment) and node.size < 1:
+            raise InvalidInput(f"invalid segment size {node.size}", remedy="at least 1")

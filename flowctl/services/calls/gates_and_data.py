@@ -1,0 +1,143 @@
+"""Operate processors of the types gate and data."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from flowctl.errors import InvalidInput, NotFound
+from flowctl.model.calls.messages import Payload
+from flowctl.model.cluster.access import Right
+from flowctl.model.ids import CallId
+from flowctl.model.networks.flow import Processor, Socket, SocketSpec, SourceKind
+from flowctl.model.networks.naming import nearest
+from flowctl.model.networks.nodes import Inline, InlineKind, ProcessorType
+from flowctl.model.summaries import DataRow, GateRow
+from flowctl.portable import tables
+from flowctl.services import change_log
+from flowctl.services.calls import calls, json_text
+from flowctl.services.cluster import processors
+from flowctl.services.control import Control
+from flowctl.services.networks import network_edits
+from flowctl.services.queues import queues
+
+NULL = Payload(body=b"null")
+
+
+def set_gate(control: Control, address: str, *, closed: bool) -> Processor:
+    """Close a gate, so that messages wait in its queues, or open it.
+
+    Raises:
+        Refused: the processor is not a gate.
+    """
+    control.refuse_readonly()
+    found = processors.find(control, address)
+    control.may_write(Right.OPERATE, found.network)
+    word = "close" if closed else "open"
+    return change_log.on_network(
+        control,
+        found.network,
+        word,
+        f"flowctl gate {word} {found.network}/{found.name}",
+        lambda: control.store.flows.set_gate(found.network, found.name, closed=closed),
+        changes=[found.name],
+    )
+
+
+def gates(control: Control, network: str = "") -> list[GateRow]:
+    """Return the gates of a network, or of all, with the number of messages waiting at each."""
+    found = [p for p in processors.listed(control, network) if p.spec.type is ProcessorType.GATE]
+    entries = {gate.id: _entries(control, gate) for gate in found}
+    held = queues.waiting(control, [name for names in entries.values() for name in names])
+    return [
+        GateRow(
+            name=gate.name,
+            network=gate.network,
+            gate="closed" if gate.closed else "open",
+            waiting=sum(held.get(name, 0) for name in entries[gate.id]),
+            status=gate.status,
+        )
+        for gate in found
+    ]
+
+
+def _entries(control: Control, gate: Processor) -> list[str]:
+    flows, prefix = control.store.flows, f"{gate.name}."
+    direct = [socket.queue for socket in flows.sockets(gate.network, gate.name)]
+    plugs = flows.plugs(gate.network)
+    return direct + [plug.queue for plug in plugs if plug.spec.target.startswith(prefix)]
+
+
+def emit(control: Control, address: str, name: str = "") -> list[CallId]:
+    """Send one or all objects of a data processor, and return the IDs of the calls.
+
+    Raises:
+        InvalidInput: the processor is not of type data.
+        NotFound: it has no socket of that name.
+    """
+    found = _data(control, address)
+    sockets = control.store.flows.sockets(found.network, found.name)
+    chosen = [socket for socket in sockets if name in ("", socket.spec.name, socket.name)]
+    if not chosen:
+        known = [socket.spec.name for socket in sockets]
+        raise NotFound("socket", name, near=nearest(name, known))
+    return [call for socket in chosen for call in calls.send(control, socket, [NULL])]
+
+
+def objects(control: Control, address: str) -> list[DataRow]:
+    """Return the objects of a data processor, including those of its module without a socket."""
+    found = _data(control, address)
+    sockets = control.store.flows.sockets(found.network, found.name)
+    taken = {socket.spec.task for socket in sockets}
+    rows = [DataRow(_object_of(socket), socket.name) for socket in sockets]
+    return rows + [DataRow(name, "") for name in _assigned(found) if name not in taken]
+
+
+def _object_of(socket: Socket) -> str:
+    return str(socket.spec.inline.kind) if socket.spec.inline else socket.spec.task
+
+
+def _assigned(found: Processor) -> Sequence[str]:
+    from flowctl.recipe.load.tasks import text_of
+    from flowctl.recipe.syntax.functions import SyntaxProblem, assigned
+    from flowctl.services.networks.recipes import source_text
+
+    text = text_of(found.spec.source, source_text)
+    if text is None or found.spec.source.kind is SourceKind.COMMAND:
+        return ()
+    try:
+        return assigned(text[0])
+    except SyntaxProblem:
+        return ()
+
+
+def add_object(
+    control: Control, address: str, name: str, *, task: str = "", inline: Inline | None = None
+) -> str:
+    """Add an object to a data processor, and return the name of its socket.
+
+    Raises:
+        InvalidInput: the processor is not of type data, or the object is not valid JSON or CSV.
+        RecipeError: its module has no such object.
+    """
+    found = _data(control, address)
+    if inline and inline.kind is InlineKind.JSON:
+        inline = Inline(kind=inline.kind, text=json_text.normalized(inline.text).decode())
+    if inline and inline.kind is InlineKind.CSV:
+        try:
+            next(tables.read(inline.text, "csv"), None)
+        except ValueError as error:
+            raise InvalidInput(str(error)) from error
+    spec = SocketSpec(name=name, task="" if inline else task or name, inline=inline)
+    change = network_edits.with_socket(found.name, spec)
+    network_edits.carry_out(control, network_edits.edit(control, found.network, change))
+    return f"{found.name}.{name}"
+
+
+def _data(control: Control, address: str) -> Processor:
+    found = processors.find(control, address)
+    if found.spec.type is not ProcessorType.DATA:
+        raise InvalidInput(
+            f"{found.name} is not a data processor, its type is {found.spec.type}",
+            remedy="list data processors: flowctl ls processors --filter type=data",
+        )
+    return found

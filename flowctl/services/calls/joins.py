@@ -1,0 +1,135 @@
+"""Joins with their waiting values and missing arguments."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from datetime import datetime
+
+from flowctl.errors import NotFound
+from flowctl.model.calls.joining import Gathering, Slot, WaitingValues, needs
+from flowctl.model.networks.flow import Plug, Socket
+from flowctl.model.networks.naming import nearest
+from flowctl.model.networks.schedule_text import join_text
+from flowctl.model.summaries import JoinRow
+from flowctl.services.control import Control
+from flowctl.services.networks import sockets
+from flowctl.services.object_names import scope
+
+
+def listed(control: Control, network: str = "", processor: str = "") -> list[JoinRow]:
+    """Return the joins with waiting values, the one with the oldest value first."""
+    chosen = scope(control, network)
+    known = {_place(item): item for item in control.store.flows.sockets(chosen, processor)}
+    traffic = control.store.traffic
+    found = _joined(control, known, traffic.piles(chosen))
+    found += [
+        _gather(known[gathering.socket], gathering)
+        for gathering in traffic.gatherings(chosen)
+        if gathering.socket in known
+    ]
+    return sorted(found, key=_oldest)
+
+
+def of_socket(control: Control, socket: Socket) -> list[JoinRow]:
+    """Return the joins of one socket, including an empty one."""
+    traffic, place = control.store.traffic, _place(socket)
+    found = _joined(control, {place: socket}, traffic.piles(socket=place))
+    found += [_gather(socket, gathering) for gathering in traffic.gatherings(socket=place)]
+    if not found:
+        plugs = control.store.flows.plugs(socket.network)
+        if socket.spec.wait_all or _fed(socket, plugs):
+            found = [_row(socket, "", {}, _wanted(socket, plugs), None)]
+    return sorted(found, key=_oldest)
+
+
+def find(control: Control, name: str) -> tuple[JoinRow, list[Slot]]:
+    """Return one join with its waiting values: `SOCKET@KEY`, or `SOCKET` for its oldest.
+
+    Raises:
+        NotFound: there is no such socket, or nothing waits there under this key.
+    """
+    address, _, key = name.partition("@")
+    socket = sockets.find(control, address)
+    found = of_socket(control, socket)
+    chosen = [row for row in found if row.key == key or (not key and row is found[0])]
+    if not chosen:
+        near = nearest(key, [row.key for row in found])
+        raise NotFound(
+            "join", name, near=f"{address}@{near}" if near else "", remedy="flowctl ls joins"
+        )
+    return chosen[0], control.store.traffic.held(_place(socket), chosen[0].key)
+
+
+def _place(socket: Socket) -> str:
+    return f"{socket.network}.{socket.name}"
+
+
+def _joined(
+    control: Control, known: dict[str, Socket], piles: Iterable[WaitingValues]
+) -> list[JoinRow]:
+    grouped: dict[tuple[str, str], list[WaitingValues]] = {}
+    for pile in piles:
+        if pile.socket in known:
+            grouped.setdefault((pile.socket, pile.key), []).append(pile)
+    plugs = control.store.flows.plugs() if grouped else []
+    wanted = {place: _wanted(known[place], plugs) for place in {place for place, _ in grouped}}
+    return [
+        _row(
+            known[place],
+            key,
+            {pile.argument: pile.count for pile in some},
+            wanted[place],
+            min(pile.oldest_at for pile in some),
+        )
+        for (place, key), some in grouped.items()
+    ]
+
+
+def _row(
+    socket: Socket,
+    key: str,
+    waiting: dict[str, int],
+    wanted: Iterable[str],
+    oldest_at: datetime | None,
+) -> JoinRow:
+    return JoinRow(
+        network=socket.network,
+        socket=socket.name,
+        rule=join_text(socket.spec),
+        key=key,
+        waiting=waiting,
+        missing=tuple(name for name in wanted if name not in waiting),
+        oldest_at=oldest_at,
+    )
+
+
+def _wanted(socket: Socket, plugs: Iterable[Plug]) -> tuple[str, ...]:
+    """Return the arguments that a join of the socket needs, or the plugs if it waits for all."""
+    if socket.spec.wait_all:
+        mine = [plug for plug in plugs if plug.network == socket.network]
+        return tuple(plug.name for plug in mine if plug.spec.target == socket.name)
+    arguments = socket.task.arguments if socket.task else ()
+    return needs(arguments) or _fed(socket, plugs)
+
+
+def _fed(socket: Socket, plugs: Iterable[Plug]) -> tuple[str, ...]:
+    """Return the arguments that plugs deliver."""
+    mine = (plug.spec for plug in plugs if plug.network == socket.network)
+    return tuple(sorted({spec.argument for spec in mine if spec.target == socket.name} - {""}))
+
+
+def _gather(socket: Socket, found: Gathering) -> JoinRow:
+    return JoinRow(
+        network=socket.network,
+        socket=socket.name,
+        rule="gather",
+        key=found.key,
+        waiting={"values": found.arrived},
+        missing=(f"{found.total - found.arrived:,} of {found.total:,}",),
+        oldest_at=found.oldest_at,
+    )
+
+
+def _oldest(row: JoinRow) -> tuple[bool, float, str]:
+    at = row.oldest_at
+    return at is None, at.timestamp() if at else 0.0, row.name

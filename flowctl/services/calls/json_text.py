@@ -1,0 +1,116 @@
+"""Parse JSON input strictly; errors name the likely cause and the remedy."""
+
+from __future__ import annotations
+
+import json
+import re
+
+from flowctl import decoding
+from flowctl.errors import InvalidInput, NotText
+from flowctl.portable import json_values
+from flowctl.text import texts
+
+_CAUSES = (
+    (
+        "['`\u00b4\u2018-\u201f\u00ab\u00bb\u2033]",
+        "the quote {}",
+        'JSON quotes with " only',
+    ),
+    (r"//|/\*|#", "a comment", "JSON has no comments: remove it"),
+    (r"(True|False|None|undefined|nil)\b", "the word {}", "write true, false or null"),
+    ("[^\\S \t\r\n]|[\u200b\u2060\ufeff]", "a non-standard space", "type a space"),
+)
+"""Common mistakes in JSON, with remedies."""
+_REMEDY = """write text as '"text"', or add --text to call and send"""
+
+
+def normalized(content: str | bytes) -> bytes:
+    """Return JSON text in one line.
+
+    >>> normalized('{"a":1,  "b":[]}'.encode("utf-16"))
+    b'{"a": 1, "b": []}'
+
+    Raises:
+        InvalidInput: it is not valid JSON; the message contains the position and the cause.
+    """
+    text = content.removeprefix("\ufeff") if isinstance(content, str) else _decoded(content)
+    refuse_deep(text.encode(errors="replace"))
+    try:
+        return json_values.dump(json_values.parse(text)).encode()  # 1e999 is no JSON
+    except json_values.RepeatedKey as error:
+        raise _refused(_repeated_key(text), "remove or rename one of them") from error
+    except json.JSONDecodeError as error:
+        reason, remedy = _cause(error)
+        raise _refused(f"{_place(text, error.pos)}: {reason}", remedy) from error
+    except ValueError as error:
+        raise _refused(str(error)) from error
+
+
+def refuse_deep(body: bytes) -> None:
+    """Raise `InvalidInput` for a JSON text that is nested too deeply to be the input of a call."""
+    if decoding.depth(body) > decoding.MAX_DEPTH:
+        raise too_deep()
+
+
+def too_deep() -> InvalidInput:
+    """Return the error for an input that is nested too deeply."""
+    return InvalidInput(
+        f"the value cannot be sent: {decoding.TOO_DEEP}", remedy="flatten it, or send it as text"
+    )
+
+
+def _decoded(content: bytes) -> str:
+    try:
+        return texts.decode(content, "FILE")
+    except NotText as error:
+        reason = f"line {error.line}, column {error.column}: {error.reason}"
+        raise _refused(reason, f"{error.remedy}; or add --bytes to send it as it is") from error
+
+
+def _refused(reason: str, remedy: str = _REMEDY) -> InvalidInput:
+    return InvalidInput(f"the data is not JSON: {reason}", remedy=remedy)
+
+
+def _place(text: str, position: int) -> str:
+    line, column = text.count("\n", 0, position) + 1, position - text.rfind("\n", 0, position)
+    return f"line {line}, column {column}" if "\n" in text.strip() else f"column {column}"
+
+
+_TOKEN = r'"(?:[^"\\]|\\.)*"|[][{},:]'
+
+
+def _repeated_key(text: str) -> str:
+    """Return the first repeated key of some JSON text and its place."""
+    levels: list[
+        dict[str, int] | None
+    ] = []  # the keys of objects with their positions; None: a list
+    before = ""
+    for token in re.finditer(_TOKEN, text):
+        mark = token[0][0]
+        if mark in "{[":
+            levels.append({} if mark == "{" else None)
+        elif mark in "}]":
+            levels.pop()
+        elif mark == '"' and before in "{," and levels and (keys := levels[-1]) is not None:
+            first = keys.setdefault(json.loads(token[0]), token.start())
+            if first != token.start():
+                return f"{_place(text, token.start())}: the key {token[0]} is already at {_place(text, first)}"
+        before = mark
+    return "an object has a duplicate key"
+
+
+def _cause(error: json.JSONDecodeError) -> tuple[str, str]:
+    """Return the cause of an error at a position, and the remedy."""
+    rest, before = error.doc[error.pos :], error.doc[: error.pos].rstrip()
+    if not error.doc.strip():
+        return "it is empty", "write null to send nothing"
+    if rest.startswith("```"):
+        return "a Markdown fence", "remove the lines that begin with ```"
+    if rest.startswith(("}", "]")) and before.endswith(","):
+        return f"a comma before {rest[0]}", "remove the comma"
+    if not rest.strip():
+        return "the value is not complete", "with --each, write each value on one line: jq -c"
+    for pattern, reason, remedy in _CAUSES:
+        if found := re.match(pattern, rest):
+            return reason.format(found[0]), remedy
+    return error.msg[0].lower() + error.msg[1:], _REMEDY

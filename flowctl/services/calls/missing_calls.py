@@ -1,0 +1,99 @@
+"""Finds out that a call which has no record will never get one."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+from flowctl.errors import NotFound, Unavailable
+from flowctl.model.calls.calls import Answer
+from flowctl.model.calls.messages import Failure
+from flowctl.model.ids import CallId, is_id
+from flowctl.model.states import AgentStatus, CallStatus, WorkerStatus
+from flowctl.services.calls import calls, queued
+from flowctl.services.control import Control
+from flowctl.services.queues import queues
+
+CANCELLED_WITHIN = 5.0
+"""Seconds after which all started calls of a cancelled run are recorded."""
+SEARCH_INTERVAL = 10.0
+"""Seconds before the first search for the message of a call, and between searches until it is found."""
+_SHORT_QUEUE = 1000
+_CANCELLED = Failure(type="cancelled", message="a user cancelled it while it was queued")
+
+
+class MissingCall:
+    """Follows calls with one outcome while none of them has a record."""
+
+    def __init__(self, ids: Sequence[CallId], socket: str = "", queue: str = "") -> None:
+        self._ids, self._socket, self._queue = ids, socket or "the call", queue
+        self._search_at: float | None = None
+        self._was_missing = False
+        self._interval = SEARCH_INTERVAL
+
+    def cancelled(self, control: Control, *, at_once: bool = False) -> Answer | None:
+        """Return the outcome if the calls were cancelled long enough ago to be recorded if they ran, or `at_once`."""
+        if not calls.is_dropped(control, self._ids, grace=0.0 if at_once else CANCELLED_WITHIN):
+            return None
+        return Answer(
+            id=self._ids[-1], socket=self._socket, status=CallStatus.CANCELLED, failure=_CANCELLED
+        )
+
+    def outcome(self, control: Control) -> Answer | None:
+        """Return the outcome if the calls were cancelled in their queue, or are in the trash.
+
+        Raises:
+            NotFound: two searches in a row found neither a record nor a message.
+        """
+        if answer := self.cancelled(control):
+            return answer
+        now = control.clock.monotonic()
+        if self._search_at is None:
+            self._search_at = now + SEARCH_INTERVAL
+        if now < self._search_at or not is_id(self._ids[-1]):
+            return None
+        was_missing, self._was_missing = self._was_missing, False
+        answer = None
+        with suppress(Unavailable):
+            answer = self._search(control, was_missing=was_missing)
+        # Not after the error, so that asking again raises it again.
+        pause = SEARCH_INTERVAL if self._was_missing else self._interval
+        self._search_at = control.clock.monotonic() + pause
+        return answer
+
+    def _search(self, control: Control, *, was_missing: bool) -> Answer | None:
+        if not self._is_searchable(control):
+            return None
+        try:
+            call = queued.find(control, self._ids[-1]).call
+        except NotFound as error:
+            self._was_missing = error.remedy != queued.UNSEARCHED
+            if not (was_missing and self._was_missing):
+                return None
+            raise NotFound(
+                "call",
+                self._ids[-1],
+                message=f"call {self._ids[-1]} is neither queued nor on record, so no result will come",
+                remedy="its record was deleted or never kept (`track`), or the broker dropped it: flowctl doctor",
+            ) from error
+        if not call.is_unrun:
+            self._interval *= 2
+            return None
+        return Answer(id=call.id, socket=call.socket, status=call.status, failure=call.failure)
+
+    def _is_searchable(self, control: Control) -> bool:
+        """Return whether a search is cheap, and would not miss a message that a worker holds."""
+        if self._queue and queues.waiting(control, [self._queue]):
+            return False
+        if not self._queue and not control.settings.broker.startswith("embedded:"):
+            # RabbitMQ is searched by reading its queues, which disturbs their consumers.
+            rows = [row for row in queues.counted(control) if row.ready and row.role != "dead"]
+            if any(row.consumers or row.held > _SHORT_QUEUE for row in rows):
+                return False
+        fleet = control.store.fleet
+        silent = {agent.name for agent in fleet.agents() if agent.status is AgentStatus.SUSPECT}
+        return not any(
+            worker.agent in silent
+            or worker.status in (WorkerStatus.STARTING, WorkerStatus.UNREACHABLE)
+            for worker in fleet.workers()
+        )

@@ -1,0 +1,62 @@
+"""Reads the outcomes of calls from their records."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from flowctl.errors import NotFound
+from flowctl.model.calls.calls import Answer, Call
+from flowctl.model.ids import CallId
+from flowctl.model.states import CallStatus
+from flowctl.services.calls import calls
+from flowctl.services.control import Control
+
+
+def on_record(control: Control, ended: Call) -> Answer:
+    """Return the outcome from the record of a call.
+
+    Raises:
+        NotFound: it has no result, because it has not ended or results are not recorded.
+    """
+    answer = Answer(id=ended.id, socket=ended.socket, status=ended.status, failure=ended.failure)
+    if ended.status in (CallStatus.FAILED, CallStatus.CANCELLED):
+        return answer
+    try:
+        found = control.store.traffic.result(ended.id)
+    except NotFound as error:
+        raise _explained(control, ended, error) from error
+    return replace(answer, content_type=found.content_type, body=found.body)
+
+
+def _explained(control: Control, call: Call, missing: NotFound) -> NotFound:
+    """Explain a missing result."""
+    if call.status is CallStatus.FINISHED:
+        return missing
+    if call.status is CallStatus.JOINED:
+        joined = f"its value was used by another call: flowctl trace {call.id}"
+        return NotFound("result", call.id, remedy=joined)
+    why = calls.progress(control, [call.id])[1]
+    return NotFound(
+        "result",
+        call.id,
+        message=f"call {call.id} is {call.status} and has no result yet: {why}",
+        remedy=f"flowctl result {call.id} --wait",
+    )
+
+
+def outcomes(control: Control, ids: Sequence[CallId]) -> dict[CallId, Answer]:
+    """Return the outcomes of the calls that ended, except joined ones, with one query."""
+    return {
+        call.id: Answer(
+            id=call.id,
+            socket=call.socket,
+            status=call.status,
+            failure=call.failure,
+            content_type=found.content_type if found else calls.JSON,
+            body=found.body if found else None,
+        )
+        for call, found in control.store.traffic.outcomes(ids)
+        if calls.is_outcome(call) and (found or call.status is not CallStatus.FINISHED)
+    }

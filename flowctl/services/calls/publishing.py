@@ -1,0 +1,162 @@
+"""Publishes the messages of a sender to the queue of a socket, in confirmed batches."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Collection, Sequence
+from concurrent.futures import Future
+from contextlib import suppress
+from threading import Event
+
+from flowctl.broker.properties import encode_all, to_properties
+from flowctl.clock import time_left, until_deadline
+from flowctl.errors import (
+    BrokerDenied,
+    BrokerUnavailable,
+    PublishFailed,
+    StateDenied,
+    Unavailable,
+)
+from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.cluster.access import DAEMONS, Right
+from flowctl.model.networks.flow import Socket
+from flowctl.services.control import Control
+from flowctl.services.queues import queues
+
+BATCH = 500
+"""Messages per batch."""
+AHEAD = 4
+"""Maximum number of unconfirmed batches."""
+PATIENCE = 60.0
+"""Seconds until a batch must be confirmed if the caller set no deadline."""
+GRACE = 1.0
+"""Seconds more for the broker to report why it confirmed nothing in time."""
+_REFUSED = ("full", "refused")
+_CREATION_PAUSES = (0.05, 0.2, 0.5, 1.5)
+"""Seconds before each further attempt at a queue without a limit that refuses messages."""
+
+
+def publish(
+    control: Control,
+    socket: Socket,
+    made: Sequence[Message],
+    *,
+    delay: float = 0.0,
+    meanwhile: Callable[[], object] | None = None,
+    may_be_offered: bool = False,
+) -> None:
+    """Send messages, and return when they are durable; `meanwhile` is called before waiting for that.
+
+    With a `delay` in seconds, they wait in the database. If a message `may_be_offered` to its consumer, this
+    also returns when its outcome is recorded.
+
+    Raises:
+        PublishFailed: the queue refused some; `accepted` names those that it took.
+    """
+    control.may_write(Right.SEND, socket.network)
+    outgoing = [Outgoing(queue=socket.queue, message=message, delay=delay) for message in made]
+    if delay:
+        _set_timers(control, outgoing)
+        return
+    outgoing = _offered(control, outgoing) if may_be_offered else outgoing
+    try:
+        reasons, left = _sent(control, outgoing, meanwhile)
+    except BrokerDenied:
+        _refuse_without_right(control, socket.network)
+        raise
+    if "unroutable" in reasons.values():
+        # Nobody has used the queue yet. It is made only now, as it nearly always is there.
+        queues.declare(control, queues.socket_specs(socket))
+        reasons, left = _sent_again(control, outgoing, reasons, left, ("unroutable",))
+    # RabbitMQ refuses messages while another process creates the queue, exactly as if it were full.
+    for pause in () if socket.spec.queue.max_length else _CREATION_PAUSES:
+        if not any(why in _REFUSED for why in reasons.values()):
+            break
+        Event().wait(min(pause, until_deadline()))
+        reasons, left = _sent_again(control, outgoing, reasons, left, _REFUSED)
+    if reasons:
+        untold = reasons.keys() | {sent.message.id for sent in left}
+        accepted = tuple(message.id for message in made if message.id not in untold)
+        raise PublishFailed(reasons, accepted=accepted)
+
+
+def _set_timers(control: Control, outgoing: Sequence[Outgoing]) -> None:
+    """Store delayed messages, or none of them if a broker would refuse one when it is due."""
+    _, reasons = encode_all(outgoing, lambda delayed: to_properties(delayed.message))
+    if reasons:
+        raise PublishFailed(reasons)
+    try:
+        control.store.timers.add(outgoing)
+    except StateDenied:
+        _refuse_without_right(control, queues.network_of(outgoing[0].queue))
+        raise
+
+
+def _offered(control: Control, outgoing: list[Outgoing]) -> list[Outgoing]:
+    """Offer a single message to its consumer; return what is left to publish."""
+    if len(outgoing) != 1:
+        return outgoing
+    left = control.broker.offer(outgoing[0])
+    return [] if left is None else [left]
+
+
+def _sent_again(
+    control: Control,
+    outgoing: Sequence[Outgoing],
+    reasons: dict[str, str],
+    left: Sequence[Outgoing],
+    temporary: Collection[str],
+) -> tuple[dict[str, str], Sequence[Outgoing]]:
+    """Repeat the messages that were refused for a temporary reason; return the same as `_sent`."""
+    again = [sent for sent in outgoing if reasons.get(sent.message.id) in temporary]
+    others = {id_: why for id_, why in reasons.items() if why not in temporary}
+    refused, untried = _sent(control, again if others else [*again, *left])
+    return refused | others, [*untried, *(left if others else ())]
+
+
+def _refuse_without_right(control: Control, network: str) -> None:
+    """Raise `BrokerDenied` in terms of rights if the account may not send to a network."""
+    own = None
+    with suppress(Unavailable):
+        own = control.store.accounts.current()
+    if own is not None and own.role not in DAEMONS and not own.may(Right.SEND, network):
+        raise BrokerDenied(
+            f'{own.name} lacks the right "send"',
+            remedy=f"an administrator can grant it: flowctl user update {own.name} --grant send",
+        )
+
+
+def _sent(
+    control: Control, outgoing: Sequence[Outgoing], meanwhile: Callable[[], object] | None = None
+) -> tuple[dict[str, str], Sequence[Outgoing]]:
+    """Publish in batches until one is refused; return the reasons, and the messages not sent."""
+    under_way: deque[Future[None]] = deque()
+    reasons: dict[str, str] = {}
+    begin = 0
+    while under_way or (begin < len(outgoing) and not reasons):
+        if begin < len(outgoing) and len(under_way) < AHEAD and not reasons:
+            under_way.append(control.broker.publish_soon(outgoing[begin : begin + BATCH]))
+            begin += BATCH
+        elif meanwhile is not None:
+            meanwhile()
+            meanwhile = None
+        else:
+            reasons |= _refused(under_way.popleft())
+    return reasons, outgoing[begin:]
+
+
+def _refused(batch: Future[None]) -> dict[str, str]:
+    """Wait until a batch is confirmed; return the reasons for refused messages.
+
+    Raises:
+        BrokerUnavailable: that did not happen in time.
+    """
+    patience = time_left(PATIENCE) + GRACE
+    try:
+        batch.result(patience)
+    except PublishFailed as error:
+        return error.reasons
+    except TimeoutError as error:
+        batch.cancel()
+        raise BrokerUnavailable(f"the broker did not confirm within {patience:g} s") from error
+    return {}

@@ -1,0 +1,227 @@
+"""Finds a call in the records, or as a queued message.
+
+A call is recorded when a worker commits it, or after it has run for a second. Until then only its message
+exists.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from msgspec import Struct, structs
+
+from flowctl.broker.base import QueuePosition
+from flowctl.errors import Denied, NotFound, StateDenied, TimedOut
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Call, Result
+from flowctl.model.calls.inputs import Input
+from flowctl.model.calls.messages import Failure, Timer
+from flowctl.model.ids import CallId, is_id
+from flowctl.model.networks.naming import is_trash
+from flowctl.model.states import CallStatus
+from flowctl.model.summaries import CallRecords, QueueRow
+from flowctl.services import waiting
+from flowctl.services.calls import calls
+from flowctl.services.cluster import health
+from flowctl.services.control import Control
+from flowctl.services.monitoring import events
+from flowctl.services.queues import queues, trash
+from flowctl.services.waiting import ConditionState
+from flowctl.text.formatting import clock_time, plural
+
+_SEARCHES = (1.0, 2.5)
+"""Seconds to wait for the record of a call after each search of RabbitMQ, which does not find delivered messages.
+
+Within a second a worker starts a call that it received, or returns its message. After another second the call
+is recorded as running.
+"""
+RECORDED_WITHIN = sum(_SEARCHES)
+"""Seconds after which a call that has left its queue has a record."""
+EXPIRED = "records are deleted after a while: `flowctl gc --dry-run` reports when"
+UNSEARCHED = "it may still be queued: this account may not search queues"
+
+
+class Found(Struct, frozen=True, kw_only=True):
+    """A call, taken from its message if it is not recorded yet."""
+
+    call: Call
+    waits: str = ""
+    """Where it waits, and why; empty for a recorded call."""
+    given: Input | None = None
+
+
+def find(control: Control, name: str) -> Found:
+    """Return the call with this id, also one that is queued; a beginning means a call on record.
+
+    Raises:
+        NotFound: there is none.
+    """
+    try:
+        return Found(call=calls.find(control, name))
+    except NotFound:
+        if not is_id(name):
+            raise
+    # In the order in which a message moves: timer, outbox, queue, record. So none is missed on its way.
+    if timer := _timer_of(control, name):
+        return _delayed(control, timer)
+    return _search(control, name)
+
+
+def _search(control: Control, name: str) -> Found:
+    """Return a call that was neither recorded nor delayed a moment ago."""
+    unsent = None
+    with suppress(StateDenied):  # an account may not be allowed to read payloads
+        unsent = control.store.traffic.unsent_message(name)
+    rows = {row.name: row for row in [*queues.counted(control), *trash.listed(control)]}
+    outside = QueuePosition(queue=unsent.queue, message=unsent.message) if unsent else None
+    # The embedded broker knows what workers have received: there a call is either queued or on record.
+    is_embedded = control.settings.broker.startswith("embedded:")
+    remedy = EXPIRED
+    for patience in (0.0,) if is_embedded else _SEARCHES:
+        try:
+            control.may_read_messages(*control.limits())
+            place = control.broker.locate(name, rows)
+        except Denied:  # the user may not read queues, but records
+            place, remedy = None, UNSEARCHED
+        if place:
+            return _found(control, place, rows.get(place.queue))
+        if call := _recorded(control, name, 0.0 if outside else patience):
+            return Found(call=call)
+        if outside:
+            return _found(control, outside, rows.get(outside.queue))
+    raise NotFound("call", name, remedy=remedy)
+
+
+def _timer_of(control: Control, call_id: str) -> Timer | None:
+    """Return the timer of a delayed call; its message is empty for users who may not read queues."""
+    timer = control.store.timers.find(call_id, with_payload=False)
+    if timer is not None:
+        with suppress(Denied):
+            control.may_read_messages(queues.network_of(timer.queue))
+            return control.store.timers.find(call_id)
+    return timer
+
+
+def delay_of(control: Control, call_id: str) -> str:
+    """Return a sentence about a call that waits for its delay; empty if it does not."""
+    timer = control.store.timers.find(call_id, with_payload=False)
+    if timer is None or is_trash(timer.queue):
+        return ""
+    return f"the call is delayed until {clock_time(timer.due_at, 'seconds')}"
+
+
+def _delayed(control: Control, timer: Timer) -> Found:
+    rows = {row.name: row for row in queues.rows_of(control)}
+    if is_trash(timer.queue):
+        rows = {row.name: row for row in trash.listed(control)}
+    message = structs.replace(timer.message, delayed_until=timer.due_at)
+    found = _found(
+        control, QueuePosition(queue=timer.queue, message=message), rows.get(timer.queue)
+    )
+    return found if message.content_type else structs.replace(found, given=None)
+
+
+def records(control: Control, call: Call) -> CallRecords:
+    """Return all records of a call."""
+    children, _ = calls.page(control, CallFilter(parent=call.id, ascending=True))
+    given, result = payloads(control, call)
+    return CallRecords(
+        call=call,
+        given=given,
+        result=result,
+        sent=children,
+        again=control.store.traffic.replays([call.id]),
+        events=events.newest(control, events.EventQuery(kind="call", object=call.id), limit=50),
+    )
+
+
+def payloads(control: Control, call: Call) -> tuple[Input | None, Result | None]:
+    """Return the input and the result of a call, as far as they are recorded and readable."""
+    traffic, given = control.store.traffic, None
+    with suppress(NotFound, StateDenied):  # an account may not be allowed to read payloads
+        given = traffic.input(call.id)
+        return given, traffic.result(call.id)
+    return given, None
+
+
+def run(control: Control, name: str) -> list[Call]:
+    """Return all calls on record of a run, or the call that it begins with while that is queued.
+
+    Raises:
+        NotFound: there is neither such a run nor such a call.
+    """
+    try:
+        return calls.run(control, name)
+    except NotFound:
+        return [find(control, name).call]
+
+
+def _recorded(control: Control, name: str, patience: float) -> Call | None:
+    """Return the record of a call as soon as there is one, or None after `patience` seconds."""
+    found: list[Call] = []
+
+    def look() -> ConditionState:
+        with suppress(NotFound):
+            found.append(calls.find(control, name))
+        return ConditionState(bool(found), name)
+
+    if not look().done and patience:
+        with suppress(TimedOut):
+            waiting.until(look, control.clock, timeout=patience)
+    return found[0] if found else None
+
+
+def _found(control: Control, place: QueuePosition, row: QueueRow | None) -> Found:
+    message = place.message
+    network = row.network if row else place.queue.partition(".")[0]
+    socket = _socket(control, place.queue, row, network)
+    status, waits = _standing(control, place, row, network, socket)
+    failure = None
+    if status in (CallStatus.FAILED, CallStatus.CANCELLED):
+        failure = Failure(type=message.reason or status, message=waits)
+    call = Call(
+        id=message.id, run_id=message.run_id, parent=message.parent, network=network, socket=socket,
+        plug=message.plug, argument=message.argument, status=status, attempt=message.attempt,
+        worker="", agent="", sent_at=message.sent_at, received_at=None, started_at=None,
+        finished_at=None, duration=None, outputs=0, failure=failure, replays=message.replays,
+    )  # fmt: skip
+    return Found(
+        call=call, waits=waits, given=Input(content_type=message.content_type, body=message.body)
+    )
+
+
+def _socket(control: Control, queue: str, row: QueueRow | None, network: str) -> str:
+    """Return the socket that a queue leads to, derived from its name if the plug was removed."""
+    if row and row.role in ("socket", "dead"):
+        return row.owner
+    plugs = control.store.flows.plugs(network)
+    target = next((plug.spec.target for plug in plugs if plug.queue == queue), "")
+    return target or queue.removeprefix(f"{network}.")
+
+
+def _standing(
+    control: Control, place: QueuePosition, row: QueueRow | None, network: str, socket: str
+) -> tuple[CallStatus, str]:
+    role = row.role if row else ""
+    if role == "trash":
+        return CallStatus.CANCELLED, "a user removed its message: flowctl queue trash"
+    if role == "dead":
+        return CallStatus.FAILED, f"its message is a dead letter: flowctl queue retry {socket}"
+    if calls.is_dropped(control, [CallId(place.message.id)]):
+        return CallStatus.CANCELLED, "a user cancelled it while it was queued"
+    if place.delivered:
+        return CallStatus.QUEUED, f"a worker has received it from {place.queue} and will start it"
+    if place.ahead is None:
+        due_at = place.message.delayed_until
+        until = f" until {clock_time(due_at, 'seconds')}" if due_at else ""
+        return CallStatus.QUEUED, f"its delivery to {place.queue} is delayed{until}"
+    before = f"after {plural(place.ahead, 'message')}" if place.ahead else "first"
+    why = _unserved(control, network, socket)
+    return CallStatus.QUEUED, f"{before} in {place.queue}" + (f": {why}" if why else "")
+
+
+def _unserved(control: Control, network: str, socket: str) -> str:
+    try:
+        return health.unserved(control, network, socket.partition(".")[0])
+    except NotFound:
+        return "its processor was removed"

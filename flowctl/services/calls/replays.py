@@ -1,0 +1,417 @@
+"""Replays and retries calls: a replay is a new run that refers to the old one, a retry belongs to the same run.
+
+A failed call whose message is a dead letter is retried as the same call. If an error plug received the
+failure, or the dead letter is gone, it is retried as a new call of the same run, with the recorded input.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence, Set
+from dataclasses import replace
+from itertools import islice
+
+from msgspec import Struct, structs
+
+from flowctl.errors import Refused
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Call, Event
+from flowctl.model.calls.inputs import ARGUMENTS, Input
+from flowctl.model.calls.messages import Gather, Message, Outgoing, Payload
+from flowctl.model.cluster.access import Right
+from flowctl.model.ids import CallId, RunId, alone, new_id
+from flowctl.model.networks.flow import Socket
+from flowctl.model.networks.gather_paths import enclosing
+from flowctl.model.networks.naming import dead_queue
+from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.services import waiting
+from flowctl.services.calls import schedules
+from flowctl.services.control import Control
+from flowctl.services.networks import renames
+from flowctl.services.object_names import scope
+from flowctl.services.queues import queues
+from flowctl.services.records import call_changes, call_pages
+from flowctl.text.formatting import plural
+
+_FAR = 10_000
+"""The minimum number of failures that are searched for those without a retry."""
+LETTER_TIMEOUT = 15.0
+"""Seconds to wait for a dead letter; if its worker has died, the scheduler publishes it after five."""
+_UNSENT = "try again when a scheduler runs: see flowctl status"
+
+
+class Repeat(Struct, frozen=True, kw_only=True):
+    """A replayed or retried call."""
+
+    old: Call
+    id: CallId
+    """The new call; the old one itself if its dead letter was sent back."""
+    run_id: RunId
+
+
+class Choice(Struct, frozen=True, kw_only=True):
+    """A selection of failures; empty means any."""
+
+    names: tuple[str, ...] = ()
+    """IDs of calls, or their first characters."""
+    processor: str = ""
+    socket: str = ""
+    type: str = ""
+    """The name of the exception."""
+    filter: CallFilter = CallFilter()
+    repeated: bool = False
+    """Whether to include failures that were already retried in their run."""
+
+
+def failures(control: Control, which: Choice) -> list[Call]:
+    """Return the selected failed calls, newest first, at most `limit`.
+
+    Raises:
+        NotFound: there is no call with this ID.
+        Refused: a call that was named did not fail.
+    """
+    if which.names:
+        return [_failed(control.store.traffic.call(name)) for name in which.names]
+    limit = which.filter.limit
+    found: list[Call] = []
+    for some in islice(failure_pages(control, which), -(-max(limit, _FAR) // call_pages.ROWS)):
+        found += some
+        if len(found) >= limit:
+            break
+    return found[:limit]
+
+
+def failure_pages(control: Control, which: Choice) -> Iterator[list[Call]]:
+    """Yield all failed calls of a selection without IDs in pages, newest first."""
+    wanted = structs.replace(
+        which.filter,
+        network=which.filter.network or scope(control),
+        processor=which.processor,
+        socket=which.socket,
+        status=(CallStatus.FAILED,),
+        text=which.type,
+    )
+    for page in call_pages.pages(control, wanted):
+        mine = [call for call in page if not which.type or _type(call) == which.type]
+        yield mine if which.repeated else _unanswered(control, mine)
+
+
+def _unanswered(control: Control, calls: Sequence[Call]) -> list[Call]:
+    again = {(call.replays, call.run_id) for call in of_run(control, calls)}
+    return [call for call in calls if (call.id, call.run_id) not in again]
+
+
+def _type(call: Call) -> str:
+    return call.failure.type if call.failure else ""
+
+
+def _failed(call: Call) -> Call:
+    if call.status is not CallStatus.FAILED:
+        raise Refused(
+            f"call {call.id} is {call.status}, it did not fail",
+            remedy=f"flowctl replay {call.id} runs it again as a new run",
+        )
+    return call
+
+
+def given(control: Control, call: Call) -> Input:
+    """Return the input of a call.
+
+    Raises:
+        Refused: it is not recorded; the message tells why.
+    """
+    found = control.store.traffic.input(call.id)
+    if found is not None:
+        return found
+    if call.status is CallStatus.JOINED:
+        raise Refused(
+            f"the value of {call.id} was used by another call",
+            remedy=f"replay that call, which flowctl trace {call.id} shows",
+        )
+    if call.status not in TERMINAL:
+        raise Refused(f"call {call.id} is {call.status}", remedy="wait until it has ended")
+    raise Refused(
+        f"the input of {call.id} is not on record: it is over 64 KiB, or a join of bytes",
+        remedy="give it with --input",
+    )
+
+
+def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat:
+    """Run a call again as a new run, with the same or another input.
+
+    Raises:
+        NotFound: there is no such call, or its socket is gone.
+        Refused: its input is not on record, or it is a canvas that is not in a recipe.
+    """
+    control.refuse_readonly()
+    old = control.store.traffic.call(name)
+    network, place = renames.present_sockets(control, [old])[old.id]
+    control.may_write(Right.SEND, network)
+    if _is_pattern(old):
+        raise _not_in_recipe(old)
+    socket = control.store.flows.socket(place, network)
+    call_id = CallId(new_id())
+    message = _new_message(control, old, call_id, RunId(call_id), edited)
+    _send(control, socket, in_single_scatters(message, scatters(control, socket)))
+    _note(control, old, "replayed", f"as {call_id}")
+    return Repeat(old=old, id=call_id, run_id=message.run_id)
+
+
+def retry(control: Control, calls: Sequence[Call], edited: Payload | None = None) -> list[Repeat]:
+    """Retry failed calls with `edited` as their input, or each with its own.
+
+    Raises:
+        NotFound: the socket of one was removed.
+        Refused: the run of one was cancelled; or the input of one is neither in the dead letters nor
+            recorded (those before it are retried); or all are canvases that are not in a recipe
+            (retry their steps instead).
+        TimedOut: the dead letter of one has not reached its queue.
+    """
+    present = renames.present_sockets(control, calls)
+    control.may_write(Right.SEND, *{network for network, _ in present.values()})
+    calls = list({call.id: call for call in calls}.values())  # without duplicates
+    if calls and all(_is_pattern(call) for call in calls):
+        raise _not_in_recipe(calls[0])
+    _refuse_cancelled(control, calls)
+    call_changes.check_locks(control, calls)
+    found: list[Repeat] = []
+    try:
+        found.extend(_retried(control, calls, edited))
+    finally:
+        if found:
+            # The command line may contain the new input, which not every reader of the history may see.
+            author = control.author and structs.replace(control.author, command="")
+            call_changes.record(
+                replace(control, author=author) if edited else control, "retry", "flowctl errors retry",
+                [repeat.old for repeat in found], "", f"{plural(len(found), 'call')} sent again",
+            )  # fmt: skip
+    return found
+
+
+def _retried(control: Control, calls: Sequence[Call], edited: Payload | None) -> Iterator[Repeat]:
+    flows = control.store.flows
+    grouped = _by_socket(control, calls).items()
+    for socket, some in [(flows.socket(name, network), some) for (network, name), some in grouped]:
+        dead = dead_queue(socket.queue)
+        chosen = {call.id: call for call in some}
+        letters = _letters(control, dead, set(chosen))
+        held = [chosen[CallId(name)] for name in letters if name in chosen]
+        if edited is None:
+            queues.return_letters(control, dead, [letters[call.id] for call in held])
+        else:
+            for call in held:
+                _return_edited(control, socket, call, letters[call.id], edited)
+        yield from (Repeat(old=call, id=call.id, run_id=call.run_id) for call in held)
+        rest = [call for call in reversed(some) if call.id not in letters]
+        around = scatters(control, socket) if rest else ()
+        yield from (_retried_as_new_call(control, socket, call, edited, around) for call in rest)
+
+
+def by_cancelled_run(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
+    """Return the calls that can be retried, and those that cannot because they or their runs were cancelled."""
+    places = renames.present_sockets(control, calls)
+    keys = defaultdict[str, set[str]](set)
+    for call in calls:
+        # A call may fail just before its worker learns that it was cancelled.
+        keys[places[call.id][0]] |= {call.run_id, alone(call.id)}
+    # An account that is limited to networks cancels a run only there.
+    ended = {
+        network: control.store.traffic.are_dropped(sorted(ids), network=network)
+        for network, ids in keys.items()
+    }
+    split: tuple[list[Call], list[Call]] = [], []
+    for call in calls:
+        split[not ended[places[call.id][0]].isdisjoint({call.run_id, alone(call.id)})].append(call)
+    return split
+
+
+def by_removed_socket(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
+    """Return the calls that can be retried, and those that cannot because their socket was removed."""
+    known = {(socket.network, socket.name) for socket in control.store.flows.sockets()}
+    gone = {
+        call.id
+        for place, some in _by_socket(control, calls).items()
+        if place not in known
+        for call in some
+    }
+    split: tuple[list[Call], list[Call]] = [], []
+    for call in calls:
+        split[call.id in gone].append(call)
+    return split
+
+
+def _refuse_cancelled(control: Control, calls: Sequence[Call]) -> None:
+    if gone := by_cancelled_run(control, calls)[1]:
+        raise Refused(
+            f"{gone[0].id} or its run was cancelled",
+            remedy=f"flowctl replay {gone[0].id} runs it again as a new run",
+        )
+
+
+def remove(control: Control, calls: Sequence[Call]) -> int:
+    """Delete failed calls with their dead letters; return their number.
+
+    Raises:
+        TimedOut: the dead letter of one has not reached its queue.
+    """
+    control.may_write(Right.OPERATE, *{call.network for call in calls})
+    call_changes.check_locks(control, calls)
+    letters: dict[str, list[str]] = {}
+    for (network, name), some in _by_socket(control, calls).items():
+        dead, chosen = dead_queue(f"{network}.{name}"), {call.id for call in some}
+        # In the order of the queue: what is at its front is found at once.
+        letters[dead] = [name for name in _letters(control, dead, chosen) if name in chosen]
+    numbers = call_changes.record(control, "remove", "flowctl errors rm", calls, queues=letters)
+    for dead, names in letters.items():
+        for name in names:
+            control.broker.remove(dead, name)
+    gone: Counter[str] = Counter()
+    for call in calls:
+        wanted = CallFilter(text=call.id, run_id=call.run_id)
+        gone[call.id] += control.store.traffic.delete_calls(wanted)
+    for number, some in numbers.items():
+        count = sum(gone[call.id] for call in some)
+        control.store.journal.settle(number, f"{plural(count, 'failed call')} deleted")
+    return gone.total()
+
+
+def of_run(control: Control, calls: Sequence[Call]) -> list[Call]:
+    """Return the replays and retries of these calls."""
+    return control.store.traffic.replays([call.id for call in calls])
+
+
+def _is_pattern(call: Call) -> bool:
+    """Return whether a call represents a canvas pattern, not a call of a socket."""
+    return "." not in call.socket
+
+
+def _not_in_recipe(call: Call) -> Refused:
+    return Refused(
+        f"call {call.id} is a canvas ({call.socket}) that is not in a recipe: its definition is deleted when it ends",
+        remedy="send the canvas again, or replay or retry a step of it: flowctl trace " + call.id,
+    )
+
+
+def _by_socket(control: Control, calls: Sequence[Call]) -> dict[tuple[str, str], list[Call]]:
+    """Return calls by the present network and name of their socket, which may be removed."""
+    grouped: dict[tuple[str, str], list[Call]] = {}
+    present = renames.present_sockets(control, calls)
+    for call in calls:
+        if not _is_pattern(call):
+            grouped.setdefault(present[call.id], []).append(call)
+    return grouped
+
+
+def _letters(control: Control, dead: str, chosen: Set[str]) -> dict[str, Message]:
+    """Return the dead letters of a socket, by id, the oldest first.
+
+    A failure is recorded before its dead letter is published, so this waits for those of the chosen calls.
+
+    Raises:
+        TimedOut: one of them has not reached the queue.
+    """
+
+    def read() -> dict[str, Message]:
+        return {message.id: message for message in queues.everything(control, dead)}
+
+    def check() -> waiting.ConditionState:
+        unsent = late & control.store.traffic.unsent_owners([dead]).keys()
+        sentence = f"the dead letter of {min(unsent, default='')} has not reached its queue"
+        return waiting.ConditionState(not unsent, sentence, _UNSENT)
+
+    # First the outbox: a message that is not there any more is in the queue.
+    late = chosen & control.store.traffic.unsent_owners([dead]).keys()
+    letters = read()
+    if late := late - letters.keys():
+        waiting.until(check, control.clock, timeout=LETTER_TIMEOUT)
+        return read()
+    return letters
+
+
+def _return_edited(
+    control: Control, socket: Socket, call: Call, letter: Message, edited: Payload
+) -> None:
+    """Send a dead letter back with another input; whoever gets it twice looks at the record first."""
+    message = structs.replace(
+        letter,
+        body=edited.body,
+        content_type=_type_of(control, call, edited),
+        argument="",
+        reason="",
+        origin="",
+        again=True,
+    )
+    control.store.traffic.reopen([call.id])
+    _send(control, socket, message)
+    control.broker.remove(dead_queue(socket.queue), call.id)
+
+
+def _retried_as_new_call(
+    control: Control,
+    socket: Socket,
+    old: Call,
+    edited: Payload | None,
+    around: Sequence[Socket],
+) -> Repeat:
+    call_id = CallId(new_id())
+    message = _new_message(control, old, call_id, old.run_id, edited)
+    message = structs.replace(message, parent=old.parent, plug=old.plug)
+    _send(control, socket, in_single_scatters(message, around))
+    _note(control, old, "sent again", f"as {call_id}")
+    return Repeat(old=old, id=call_id, run_id=old.run_id)
+
+
+def scatters(control: Control, socket: Socket) -> tuple[Socket, ...]:
+    """Return the sockets that scatter around a socket, outermost first."""
+    flows = control.store.flows
+    names = enclosing([plug.spec for plug in flows.plugs(socket.network)], socket.name)
+    known = {other.name: other for other in flows.sockets(socket.network)} if names else {}
+    return tuple(known[name] for name in names)
+
+
+def in_single_scatters(message: Message, around: Sequence[Socket]) -> Message:
+    """Return a message as the only one of each scatter that it would be part of.
+
+    The list that the others are in was passed on long ago, or waits for them under their own ids.
+    """
+    alone = tuple(Gather(socket.name, message.id, 0, 1, socket.id) for socket in around)
+    return structs.replace(message, gathers=alone)
+
+
+def _new_message(
+    control: Control, old: Call, call_id: CallId, run_id: RunId, edited: Payload | None
+) -> Message:
+    if edited is None:
+        found = given(control, old)
+        body, content_type = found.body, found.content_type
+    else:
+        body, content_type = edited.body, _type_of(control, old, edited)
+    return Message(
+        id=call_id,
+        run_id=run_id,
+        body=body,
+        content_type=content_type,
+        replays=old.id,
+        sent_at=control.clock.now(),
+        due=schedules.due_of(control, old),
+    )
+
+
+def _type_of(control: Control, call: Call, edited: Payload) -> str:
+    """Return the content type of an edited input: of a join it names arguments, as before."""
+    before = control.store.traffic.input(call.id)
+    joined = before is not None and before.content_type == ARGUMENTS
+    return ARGUMENTS if joined else edited.content_type
+
+
+def _send(control: Control, socket: Socket, message: Message) -> None:
+    queues.declare(control, queues.socket_specs(socket))
+    control.broker.publish([Outgoing(queue=socket.queue, message=message)])
+
+
+def _note(control: Control, call: Call, action: str, note: str) -> None:
+    event = Event(
+        id=0, at=control.clock.now(), kind="call", object=call.id, action=action, note=note,
+        network=call.network, run_id=call.run_id,
+    )  # fmt: skip
+    control.store.events.add([event])

@@ -1,0 +1,375 @@
+"""Waits for the outcomes of calls: through replies of the workers, and by polling the records.
+
+A worker sends a reply right after its commit. The reply may be lost (the broker restarts, the worker ends
+between commit and reply), so the records are polled as well, at long intervals. Without a reply address in
+the call only the records are polled, at short intervals first.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from functools import cached_property
+from typing import TYPE_CHECKING
+from weakref import WeakValueDictionary
+
+from msgspec.structs import replace
+
+from flowctl.broker.replies import TIMES, read_reply, reply_message
+from flowctl.clock import until_deadline, within
+from flowctl.errors import NotFound, TimedOut
+from flowctl.forking import ProcessBound
+from flowctl.model.calls.calls import Answer
+from flowctl.model.calls.canvas import Node
+from flowctl.model.calls.messages import Message, Payload
+from flowctl.model.calls.timing import CallTimes
+from flowctl.model.ids import CallId
+from flowctl.model.networks.embedding import EntrySocket
+from flowctl.model.networks.flow import Socket
+from flowctl.services import waiting
+from flowctl.services.calls import calls, canvases, publishing, queued
+from flowctl.services.calls.missing_calls import MissingCall
+from flowctl.services.calls.outcomes import on_record
+from flowctl.services.cluster import health
+from flowctl.services.control import Control
+
+if TYPE_CHECKING:
+    import asyncio
+
+SELDOM = (1.0, 5.0)
+"""Seconds before the first poll of the record, and the maximum between polls, if a reply is expected."""
+OFTEN = (waiting.SHORTEST, waiting.LONGEST)
+_GROWTH = 1.5
+_SHORT_CALL = 0.01
+"""Seconds for which a reply is awaited before the confirm of the call; a refusal is noticed after them."""
+RECEIVED = "a worker received the call and has not finished it"
+
+
+class PendingCall:
+    """Pending calls with one outcome (several if their values are joined)."""
+
+    def __init__(
+        self,
+        ids: Sequence[CallId],
+        *,
+        expects_reply: bool = False,
+        is_sent: bool = True,
+        socket: Socket | None = None,
+    ) -> None:
+        self.ids = tuple(ids)
+        self._is_sent, self._socket = is_sent, socket
+        self.expects_reply = expects_reply
+        """Whether a reply is expected."""
+        self.answer: Answer | None = None
+        """The outcome. A result never changes; see `refresh` for a failure."""
+        self.times: CallTimes | None = None
+        """Filled in while the call proceeds, if its sender wants to know them."""
+        self.state = calls.QUEUED
+        """The state of the calls at the last poll."""
+        self._received = threading.Event()
+        self._wakes: list[Callable[[], object]] = []
+
+    def receive(self, answer: Answer) -> None:
+        """Accept a reply, or the hint that the outcome is recorded; thread-safe."""
+        if self.answer is None and is_whole(answer):
+            self.answer = answer
+        self._received.set()
+        for wake in list(self._wakes):
+            wake()
+
+    def pause(self) -> None:
+        """Wait for the reply for as long as a short call takes."""
+        self._received.wait(_SHORT_CALL)
+
+    def expect_no_reply(self) -> None:
+        """Stop expecting a reply: it goes to the parent process after a fork."""
+        self.expects_reply = False
+        self._received, self._wakes = threading.Event(), []
+
+    def poll(self, control: Control) -> Answer | None:
+        """Return the outcome, polling the record if it is not known yet."""
+        if self.answer is None:
+            ended, self.state = calls.progress(control, self.ids)
+            if ended is not None:
+                self.answer = on_record(control, ended)
+            elif self.state == calls.QUEUED:
+                self.answer = self._missing.outcome(control)
+            elif self.state.startswith(calls.WAITS_AGAIN):
+                self.answer = self._missing.cancelled(control)
+        return self.answer
+
+    def refresh(self, control: Control) -> None:
+        """Forget a failure that the record no longer has, because the message returned to its queue."""
+        if (answer := self.answer) is None:
+            return
+        with suppress(NotFound):
+            call = calls.find(control, answer.id)
+            if (call.status, call.failure) != (answer.status, answer.failure):
+                self.answer, self.expects_reply = None, False
+
+    @cached_property
+    def _missing(self) -> MissingCall:
+        socket = self._socket
+        return MissingCall(self.ids, socket.name, socket.queue) if socket else MissingCall(self.ids)
+
+    def describe(self, control: Control) -> str:
+        """Return the state of the calls at the last poll, and why they are not executed, if known."""
+        if self.state != calls.QUEUED:
+            return self.state
+        if delayed := queued.delay_of(control, self.ids[-1]):
+            return delayed
+        if not self._is_sent:
+            return calls.UNHEARD
+        return _queued(control, self._socket) if self._socket else self.state
+
+    def wait(
+        self,
+        control: Control,
+        timeout: float | None = None,
+        on_change: Callable[[str], None] | None = None,
+    ) -> Answer:
+        """Wait for the outcome; `on_change` is called with the state of the calls.
+
+        Raises:
+            TimedOut: there was no outcome within `timeout` seconds.
+        """
+        with within(timeout):
+            for pause in self._pauses():
+                self._received.wait(min(pause, until_deadline()))
+                self._received.clear()
+                if (answer := self.poll(control)) is not None:
+                    return answer
+                if on_change is not None:
+                    on_change(self.describe(control))
+                if not until_deadline():
+                    break
+            raise self._late(control, timeout)
+
+    async def awaited(self, control: Control, timeout: float | None = None) -> Answer:
+        """Wait for the outcome in an event loop.
+
+        Raises:
+            TimedOut: there was no outcome within `timeout` seconds.
+        """
+        import asyncio  # slow to import, and workers do not wait for outcomes
+
+        loop, received = asyncio.get_running_loop(), asyncio.Event()
+
+        def wake() -> None:
+            with suppress(RuntimeError):  # the loop was closed
+                loop.call_soon_threadsafe(received.set)
+
+        self._wakes.append(wake)
+        with within(timeout):
+            try:
+                for pause in self._pauses():
+                    await _pass(received, min(pause, until_deadline()), self)
+                    answer = self.answer or await asyncio.to_thread(self.poll, control)
+                    if answer is not None:
+                        return answer
+                    if not until_deadline():
+                        break
+            finally:
+                self._wakes.remove(wake)
+            raise await asyncio.to_thread(self._late, control, timeout)
+
+    def _pauses(self) -> Iterator[float]:
+        pause, longest = SELDOM if self.expects_reply else OFTEN
+        if not self.expects_reply:
+            yield 0.0
+        while True:
+            yield pause
+            pause = min(pause * _GROWTH, longest)
+
+    def _late(self, control: Control, timeout: float | None) -> TimedOut:
+        self.state = self.describe(control)
+        after = "timed out" if timeout is None else f"after {timeout:g} s"
+        return TimedOut(f"{after}: {self.state}", remedy="increase --timeout")
+
+
+class PendingNetwork(PendingCall):
+    """A pending call of a network that is used as a processor: its outcome is the first result that leaves."""
+
+    def poll(self, control: Control) -> Answer | None:
+        """Return the outcome, reading the record if it is not known yet."""
+        from flowctl.services.networks import embedded  # loads the grammar of recipes
+
+        if self.answer is None and isinstance(self._socket, EntrySocket):
+            self.answer = embedded.outcome(control, self._socket, self.ids)
+            if self.answer is None:
+                ended, self.state = calls.progress(control, self.ids)
+                if ended is not None:
+                    self.state = f"nothing has left the network; see flowctl trace {ended.id}"
+                if self.state == calls.QUEUED:
+                    self.answer = self._missing.outcome(control)
+        return self.answer
+
+
+def pending_of(socket: Socket, ids: Sequence[CallId]) -> PendingCall:
+    """Return calls of a socket as one pending call, without a reply."""
+    is_network = isinstance(socket, EntrySocket)
+    return PendingNetwork(ids, socket=socket) if is_network else PendingCall(ids)
+
+
+def _queued(control: Control, socket: Socket) -> str:
+    """Describe a call without a record: running since a moment ago, or waiting, with the cause if known."""
+    try:
+        why = health.unserved(control, socket.network, socket.processor)
+    except NotFound:
+        why = f"{socket.processor} was removed or renamed"
+    if why:
+        return f"{calls.QUEUED}: {why}"
+    depth = control.broker.depth([socket.queue]).get(socket.queue)
+    return calls.QUEUED if depth is None or depth.ready else RECEIVED
+
+
+async def _pass(received: asyncio.Event, seconds: float, pending: PendingCall) -> None:
+    """Wait for a reply, at most `seconds`."""
+    import asyncio
+
+    if pending.answer is None:
+        with suppress(TimeoutError):
+            await asyncio.wait_for(received.wait(), seconds)
+    received.clear()
+
+
+class Requester(ProcessBound):
+    """Receives the replies for all pending calls of one process, from the first call on."""
+
+    def __init__(self, control: Control) -> None:
+        super().__init__()
+        self._control = control
+        self._lock = threading.Lock()
+        self._address = ""
+        self._open: WeakValueDictionary[CallId, PendingCall] = WeakValueDictionary()
+        """Weak references: replies for abandoned calls are ignored."""
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether no call is pending. Then a thread of an event loop may wait for a short one: no other needs it."""
+        return not self._open
+
+    def send(
+        self,
+        socket: Socket,
+        payloads: Sequence[Payload],
+        *,
+        key: str = "",
+        ids: Sequence[CallId] = (),
+        times: CallTimes | None = None,
+        will_wait: bool = False,
+    ) -> PendingCall:
+        """Send payloads of one call, and return the pending call.
+
+        `key` and `ids` are as for `calls.messages`. `times` is filled in until the reply arrives.
+        A thread that `will_wait` for the outcome of a short call wakes up once, not also for the confirm.
+        Its call may be offered and then repeated, so the processor must record all calls.
+
+        Raises:
+            PublishFailed: the queue refused some.
+        """
+        if isinstance(socket, EntrySocket):
+            calls.refuse_unrecorded(self._control, socket)
+            if times is not None:
+                times.sent = self._control.clock.monotonic()
+            sent = calls.send(self._control, socket, payloads, key=key, ids=ids)
+            return PendingNetwork(sent, socket=socket)
+        messages = calls.messages(
+            self._control, socket, payloads, key=key, ids=ids, reply_to=self._listen()
+        )
+        pending = PendingCall(
+            [message.id for message in messages], expects_reply=True, socket=socket
+        )
+        messages = list(calls.reuse_key(self._control, socket, messages).to_send)
+        pending.times = times
+        self._remember([pending])
+        if times is not None:
+            messages = [replace(message, extra={TIMES: "yes"}) for message in messages]
+            times.sent = self._control.clock.monotonic()
+        meanwhile = pending.pause if will_wait else None
+        publishing.publish(
+            self._control, socket, messages, meanwhile=meanwhile, may_be_offered=will_wait
+        )
+        if times is not None:
+            times.confirmed = self._control.clock.monotonic()
+        return pending
+
+    def send_each(self, socket: Socket, payloads: Sequence[Payload]) -> list[PendingCall]:
+        """Send each payload as a separate call, and return the pending calls.
+
+        Raises:
+            PublishFailed: the queue refused some.
+        """
+        if isinstance(socket, EntrySocket):
+            calls.refuse_unrecorded(self._control, socket)
+            sent = calls.send(self._control, socket, payloads)
+            return [PendingNetwork([call_id], socket=socket) for call_id in sent]
+        messages = calls.messages(self._control, socket, payloads, reply_to=self._listen())
+        pending_calls = [
+            PendingCall([message.id], expects_reply=True, socket=socket) for message in messages
+        ]
+        self._remember(pending_calls)
+        publishing.publish(self._control, socket, messages)
+        return pending_calls
+
+    def send_canvases(
+        self, program: Node, payloads: Sequence[Payload], *, network: str = "", key: str = ""
+    ) -> list[PendingCall]:
+        """Send each payload through a canvas, and return the pending calls.
+
+        Raises:
+            InvalidInput: the tree cannot be, or it is too large.
+            NotFound: there is no such socket.
+        """
+        self._listen()  # before the first message that expects a reply
+        begun = canvases.prepare(
+            self._control, program, payloads, network=network, key=key, expects_reply=True
+        )
+        has_address = begun.expects_reply
+        pending_calls = [PendingCall([id_], expects_reply=has_address) for id_ in begun.ids()]
+        self._remember(pending_calls)
+        for _, answer in canvases.start(self._control, begun).answers:
+            self._open[answer.id].receive(answer)
+        return pending_calls
+
+    def in_child(self) -> None:
+        """Leave the replies to the parent process; the child polls the records."""
+        for pending in list(self._open.values()):
+            pending.expect_no_reply()
+
+    def _listen(self) -> str:
+        with self._lock:
+            if not self._address:
+                self._address = self._control.broker.listen(self._receive)
+            return self._address
+
+    def _remember(self, pending_calls: Sequence[PendingCall]) -> None:
+        with self._lock:
+            for pending in pending_calls:
+                for call_id in pending.ids:
+                    self._open[call_id] = pending
+
+    def _receive(self, messages: Sequence[Message]) -> None:
+        for message in messages:
+            answer = read_reply(message)
+            with self._lock:
+                pending = self._open.get(message.id)
+            if answer is None or pending is None:
+                continue
+            if pending.times is not None:
+                pending.times.replied = self._control.clock.monotonic()
+                pending.times.worker = answer.times
+            pending.receive(answer)
+
+
+def tell(control: Control, answers: Iterable[tuple[Message, Answer]]) -> None:
+    """Send each outcome to the reply address of its message, if any; call only after the commit."""
+    outgoing = [reply_message(asked, answer) for asked, answer in answers if asked.reply_to]
+    if outgoing:
+        control.broker.tell(outgoing)
+
+
+def is_whole(answer: Answer) -> bool:
+    """Return whether a reply is complete; otherwise it is a hint to read the record."""
+    return answer.failure is not None or answer.body is not None

@@ -1,0 +1,77 @@
+"""Results of calls that another process sent, given by their ID.
+
+If the value entered a network that is used as a processor, the result is the first one that leaves it.
+"""
+
+from __future__ import annotations
+
+from flowctl.errors import NotFound
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Answer, Call
+from flowctl.model.ids import CallId
+from flowctl.model.networks.embedding import owner
+from flowctl.services.calls import calls
+from flowctl.services.calls.outcomes import on_record
+from flowctl.services.calls.replies import PendingCall, PendingNetwork
+from flowctl.services.control import Control
+
+
+class RecordedCall(PendingCall):
+    """A pending call that another process sent. Its socket is known as soon as it is on record."""
+
+    def __init__(self, call_id: CallId) -> None:
+        super().__init__([call_id], is_sent=False)
+        self._is_found = False
+        self._network: PendingNetwork | None = None
+
+    def poll(self, control: Control) -> Answer | None:
+        """Return the outcome, reading the record if it is not known yet."""
+        if self.answer is None and not self._is_found:
+            try:
+                call = calls.find(control, self.ids[0])
+            except NotFound:
+                # Do not read the record again before its socket is known: it may appear now.
+                self.state, self.answer = calls.QUEUED, self._missing.outcome(control)
+                return self.answer
+            self._network, self._is_found = _entered(control, call), True
+            if self._network is None and calls.is_outcome(call):
+                self.answer = on_record(control, call)
+        if self.answer is None and self._network:
+            self.answer, self.state = self._network.poll(control), self._network.state
+            return self.answer
+        return super().poll(control)
+
+
+def recorded(control: Control, call: Call) -> Answer:
+    """Return the outcome of a call from its record.
+
+    Raises:
+        NotFound: it has no result, because it has not ended or results are not recorded.
+    """
+    if (network := _entered(control, call)) is None:
+        return on_record(control, call)
+    if answer := network.poll(control):
+        return answer
+    raise NotFound(
+        "result",
+        call.id,
+        message=f"call {call.id} has no result yet: {network.state}",
+        remedy=f"flowctl result {call.id} --wait",
+    )
+
+
+def _entered(control: Control, call: Call) -> PendingNetwork | None:
+    """Return the pending call of a network that a call began, if it did."""
+    if "-" not in owner(call.socket):  # a copy has a name such as `vat-rate`
+        return None
+    from flowctl.services.networks import embedded  # loads the grammar of recipes
+
+    if (socket := embedded.entered(control, call)) is None:
+        return None
+    same = CallFilter(network=call.network, socket=call.socket, run_id=call.run_id, ascending=True)
+    ids = [other.id for other in control.store.traffic.calls(same)[0] if not other.parent]
+    first = CallId(call.run_id)
+    if first not in ids:  # queued, or one of several calls that were sent as one run
+        return None
+    others = [other for other in ids if other != first]
+    return PendingNetwork([first, *others], socket=socket)

@@ -1,0 +1,146 @@
+"""Finds out whether a run has ended.
+
+A queued call has no record, but the record of its parent counts it as an output. So a run goes on while
+it has more outputs than calls that resulted from them, unless it was cancelled, or the missing messages
+were lost or go to a processor that does not record them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from flowctl.errors import NotFound, Refused
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.canvas import COMPLETE
+from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.plug_messages import SKIPPED
+from flowctl.model.ids import CallId
+from flowctl.model.networks.flow import Plug, Track
+from flowctl.model.networks.naming import socket_queue, target_place
+from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.services.calls import calls, queued
+from flowctl.services.calls.missing_calls import MissingCall
+from flowctl.services.calls.stalled_calls import Places, StallWatch
+from flowctl.services.cluster import health
+from flowctl.services.control import Control
+from flowctl.services.networks import renames
+from flowctl.services.queues import queues
+from flowctl.services.waiting import ConditionState
+from flowctl.text.formatting import plural
+
+
+class RunProgress:
+    """Follows one run, given as for `calls.run`.
+
+    Without `is_awaited`, as for the overlap of schedules, obstacles are no errors, and a value that waits in a
+    join counts as ended.
+    """
+
+    def __init__(self, control: Control, name: str, *, is_awaited: bool = True) -> None:
+        self._is_awaited = is_awaited
+        self._control, self._name = control, name
+        self._missing = MissingCall([CallId(name)])
+        self._stall = StallWatch(control)
+        self._recorded = 0
+        self._active_at = 0.0
+        """When a call was last seen to run, to be queued, or to get its record."""
+
+    def check(self) -> ConditionState:
+        """Return whether all calls of the run have ended, and no further one will be recorded.
+
+        Raises:
+            NotFound: no call of the run is recorded yet.
+            Refused: the run is awaited, and no call is queued either, or one waits for a processor that cannot run.
+        """
+        control, now = self._control, self._control.clock.monotonic()
+        try:
+            found = calls.run(control, self._name)
+        except NotFound as unrecorded:
+            if not self._is_awaited:
+                raise
+            return self._without_record(unrecorded)
+        if unfinished := sum(map(self._is_unfinished, found)):
+            self._active_at = now
+            return ConditionState(False, f"{unfinished} of {len(found)} calls not finished")
+        missing = _missing_calls(found)
+        is_open = missing > 0 and not control.store.traffic.are_dropped([found[0].run_id])
+        if is_open and (names := _next_queues(control, found)):
+            if len(found) != self._recorded or _may_be_queued(control, found, names):
+                self._recorded, self._active_at = len(found), control.clock.monotonic()
+            if now - self._active_at < queued.RECORDED_WITHIN:
+                self._check_consumers(names)
+                return ConditionState(False, f"{plural(missing, 'call')} not started")
+        unrun = (call.failure for call in found if call.is_unrun)
+        return self._done(next((why for why in unrun if why and why.type != SKIPPED.type), None))
+
+    def _check_consumers(self, names: set[str]) -> None:
+        if self._is_awaited:
+            self._stall.check(lambda: _consumers(self._control, names))
+
+    def _without_record(self, unrecorded: NotFound) -> ConditionState:
+        """Return the end of a run whose first call will never be recorded; raise while it may be."""
+        try:
+            answer = self._missing.outcome(self._control)
+        except NotFound as error:
+            raise Refused(error.message, remedy=error.remedy) from error
+        if answer is None:
+            self._stall.check_call(self._name)
+            raise unrecorded
+        return self._done(answer.failure)
+
+    def _done(self, failure: Failure | None) -> ConditionState:
+        reason = f"; a call did not run: {failure.type}: {failure.message}" if failure else ""
+        return ConditionState(True, f"run {self._name} is done{reason}")
+
+    def _is_unfinished(self, call: Call) -> bool:
+        if call.status is CallStatus.WAITING and call.started_at is None:
+            return self._is_awaited
+        return call.status not in TERMINAL
+
+
+def _consumers(control: Control, names: set[str]) -> Places:
+    """Return the processors of those queues that contain messages."""
+    return [health.consumer_of(control, name) for name in queues.waiting(control, names)]
+
+
+def _missing_calls(found: Sequence[Call]) -> int:
+    """Return the number of outputs without a record; a retry is not the output of a call."""
+    resulted = sum(bool(call.parent and not call.replays) for call in found)
+    return sum(call.outputs for call in found) - resulted
+
+
+def _may_be_queued(control: Control, found: Sequence[Call], names: set[str]) -> bool:
+    """Return whether outputs of these calls are in the outbox, or the queues contain any message."""
+    owners = set(control.store.traffic.unsent_owners(names).values())
+    if any(call.id in owners for call in found):
+        return True
+    # Not timers: a call that waits for a retry has a record.
+    return any(depth.total for depth in control.broker.depth(names).values())
+
+
+def _next_queues(control: Control, found: Sequence[Call]) -> set[str]:
+    """Return the queues in which outputs of these calls can wait to be recorded."""
+    flows = control.store.flows
+    senders = set(renames.present_sockets(control, [c for c in found if c.outputs]).values())
+    specs = {(each.network, each.name): each.spec for each in flows.processors()}
+
+    def is_recorded(network: str, socket: str) -> bool:
+        spec = specs.get((network, socket.partition(".")[0]))
+        return spec is not None and spec.track is Track.ALL
+
+    plugs = [plug for plug in flows.plugs() if _source_place(plug) in senders]
+    recorded = [plug for plug in plugs if is_recorded(*target_place(plug.network, plug.spec))]
+    if len(recorded) < len(plugs):
+        # Outputs will stay missing, so messages of other runs in a queue must not count for ever.
+        used = {call.plug for call in found}
+        recorded = [plug for plug in recorded if plug.name not in used]
+    processors = {(network, socket.partition(".")[0]) for network, socket in senders}
+    canvases = [place for place in processors & specs.keys() if specs[place].canvas]
+    return {plug.queue for plug in recorded} | {
+        socket_queue(*place, COMPLETE) for place in canvases
+    }
+
+
+def _source_place(plug: Plug) -> tuple[str, str]:
+    other, _, socket = plug.spec.source.rpartition("/")
+    return other or plug.network, socket

@@ -1,0 +1,179 @@
+"""Schedules of sockets."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from datetime import datetime
+
+from msgspec.structs import replace
+
+from flowctl.errors import InvalidInput, NotFound
+from flowctl.model.calls.calls import Call
+from flowctl.model.ids import CallId
+from flowctl.model.networks.flow import Socket
+from flowctl.model.networks.schedule import Catchup, Overlap, Schedule
+from flowctl.model.states import Desired
+from flowctl.model.summaries import ScheduleRow
+from flowctl.planning.schedule import due_text, next_due
+from flowctl.services.calls import calls, publishing
+from flowctl.services.control import Control
+from flowctl.services.networks import sockets
+from flowctl.services.object_names import scope
+
+
+def listed(control: Control, network: str = "") -> list[ScheduleRow]:
+    """Return the schedules with their last and next calls."""
+    flows, chosen = control.store.flows, scope(control, network)
+    firing = {
+        (processor.network, processor.name)
+        for processor in flows.processors(chosen)
+        if processor.spec.enabled and processor.requested_status is Desired.RUNNING
+    }
+    return [
+        _row(control, socket, schedule, (socket.network, socket.processor) in firing)
+        for socket in flows.sockets(chosen)
+        if (schedule := socket.spec.schedule) is not None
+    ]
+
+
+def _row(control: Control, socket: Socket, schedule: Schedule, goes_on: bool) -> ScheduleRow:
+    now, last = control.clock.now(), control.store.scheduling.last_fire(socket.queue)
+    anchor = max(last, socket.timed_at) if last else socket.timed_at
+    fires = goes_on and not schedule.paused
+    due = next_due(schedule, anchor, since=max(anchor, now)) if fires else None
+    ran = control.store.scheduling.last_fire(socket.queue, called=True)
+    return ScheduleRow(socket.name, socket.network, schedule, ran, due, goes_on)
+
+
+def put(
+    control: Control,
+    address: str,
+    times: Schedule | None,
+    *,
+    payload: str = "",
+    timezone: str = "",
+    catchup: Catchup | None = None,
+    overlap: Overlap | None = None,
+) -> ScheduleRow:
+    """Set or change the schedule of a socket; omitted values are kept.
+
+    Raises:
+        InvalidInput: it has no schedule and no time is given, its only time has passed, or the payload
+            is not valid JSON.
+        RecipeError: the schedule cannot be read.
+    """
+    found = sockets.find(control, address)
+    old = found.spec.schedule
+    if old is None and times is None:
+        raise InvalidInput(
+            f"no times given for the schedule of {found.name}",
+            remedy="give a cron expression, --every or --at",
+        )
+    wanted = old or Schedule()
+    if times is not None:
+        wanted = replace(wanted, cron=times.cron, every=times.every, at=_with_offset(times.at))
+        _refuse_past(wanted, control.clock.now())
+    if payload:
+        wanted = replace(wanted, payload=calls.json_payload(payload).body.decode())
+    if timezone:
+        wanted = replace(wanted, timezone=timezone)
+    if catchup is not None:
+        wanted = replace(wanted, catchup=catchup)
+    if overlap is not None:
+        wanted = replace(wanted, overlap=overlap)
+    _write(control, found, wanted)
+    return _now(control, found)
+
+
+def _now(control: Control, found: Socket) -> ScheduleRow:
+    return next(row for row in listed(control, found.network) if row.name == found.name)
+
+
+def _with_offset(text: str) -> str:
+    """Add the local offset to a time without one, since the scheduler may be in another time zone."""
+    try:
+        at = datetime.fromisoformat(text)
+    except ValueError:
+        return text
+    return text if at.tzinfo else at.astimezone().isoformat()
+
+
+def _refuse_past(schedule: Schedule, now: datetime) -> None:
+    try:
+        moment = datetime.fromisoformat(schedule.at)
+    except ValueError:
+        return
+    if moment.tzinfo and moment <= now:
+        raise InvalidInput(f"{schedule.at} has passed: it would never be called")
+
+
+def pause(control: Control, address: str, *, paused: bool = True) -> ScheduleRow:
+    """Pause or resume a schedule.
+
+    Raises:
+        InvalidInput: it has no schedule.
+    """
+    found = scheduled_socket(control, address)
+    assert found.spec.schedule is not None
+    _write(control, found, replace(found.spec.schedule, paused=paused))
+    return _now(control, found)
+
+
+def fire(control: Control, address: str) -> CallId:
+    """Call a socket now with the input of its schedule, and now as its due time; return the call ID.
+
+    Raises:
+        InvalidInput: it has no schedule.
+    """
+    found = scheduled_socket(control, address)
+    assert found.spec.schedule is not None
+    payload = calls.json_payload(found.spec.schedule.payload)
+    (message,) = calls.messages(control, found, [payload])
+    due = due_text(found.spec.schedule, control.clock.now())
+    publishing.publish(control, found, [replace(message, due=due)])
+    return message.id
+
+
+def due_of(control: Control, call: Call) -> str:
+    """Return the due time that a recorded call had, as for `Message.due`; empty if no schedule started it."""
+    with suppress(NotFound):
+        while (fired := control.store.scheduling.fire_of(call.run_id)) is None:
+            first = control.store.traffic.call(call.run_id)
+            if not first.replays:
+                return ""
+            call = control.store.traffic.call(first.replays)
+        socket = sockets.find(control, fired.socket.replace(".", "/", 1))
+        return due_text(socket.spec.schedule or Schedule(), fired.due_at)
+    return ""
+
+
+def scheduled_socket(control: Control, address: str) -> Socket:
+    """Return a socket that has a schedule.
+
+    Raises:
+        InvalidInput: it has none.
+    """
+    found = sockets.find(control, address)
+    if found.spec.schedule is None:
+        raise InvalidInput(f"{found.name} has no schedule", remedy="flowctl ls schedules")
+    return found
+
+
+def take(control: Control, address: str) -> str:
+    """Delete the schedule of a socket, and return the name of the socket.
+
+    Raises:
+        InvalidInput: it has no schedule.
+    """
+    found = scheduled_socket(control, address)
+    _write(control, found, None)
+    return found.name
+
+
+def _write(control: Control, found: Socket, schedule: Schedule | None) -> None:
+    # Listings need this module, but not what changes networks.
+    from flowctl.services.networks import network_edits
+
+    wanted = replace(found.spec, schedule=schedule)
+    change = network_edits.with_socket(found.processor, wanted, was=found.spec)
+    network_edits.carry_out(control, network_edits.edit(control, found.network, change))

@@ -1,0 +1,73 @@
+"""Ends a wait for calls that are queued for a processor that cannot run.
+
+A processor that is paused or stopped is no such case: somebody holds its calls back on purpose.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from contextlib import suppress
+
+from flowctl.errors import NotFound, Refused
+from flowctl.model.networks.flow import Processor
+from flowctl.model.states import CallStatus, ProcessorStatus
+from flowctl.planning.blocked import is_freeing_room
+from flowctl.planning.health import should_run
+from flowctl.services import waiting
+from flowctl.services.calls import queued
+from flowctl.services.cluster import health
+from flowctl.services.control import Control
+
+Places = Collection[tuple[str, str]]
+"""Networks and names of processors."""
+
+
+class StallWatch:
+    """Looks at the processors of a wait, at most once in `waiting.GRACE`."""
+
+    def __init__(self, control: Control) -> None:
+        self._control = control
+        self._checked_at = control.clock.monotonic()
+        self._unable: set[str] = set()
+
+    def check_call(self, call_id: str) -> None:
+        """Do the same as `check` for the processor of a queued call."""
+
+        def places() -> Places:
+            with suppress(NotFound):
+                call = queued.find(self._control, call_id).call
+                if call.status in (CallStatus.QUEUED, CallStatus.RETRYING):
+                    return [(call.network, call.socket.partition(".")[0])]
+            return []
+
+        self.check(places)
+
+    def check(self, places: Callable[[], Places]) -> None:
+        """Look at the processors that calls wait for; `places` may be slow, and is seldom called.
+
+        Raises:
+            Refused: one of them had no executors twice in a row, because of an error or a shortage.
+        """
+        now = self._control.clock.monotonic()
+        if now - self._checked_at < waiting.GRACE:
+            return
+        found = self._unable_processors()
+        needed = places() if found else ()
+        found = [item for item in found if (item.network, item.name) in needed]
+        before, self._unable, self._checked_at = self._unable, {item.id for item in found}, now
+        for processor in found:
+            if processor.id in before:
+                raise Refused(
+                    f"the call stays queued: {health.check_desired(processor).sentence}",
+                    remedy=f"flowctl why {processor.network}/{processor.name}",
+                )
+
+    def _unable_processors(self) -> list[Processor]:
+        fleet, statuses = self._control.store.fleet, {ProcessorStatus.ERROR}
+        if not is_freeing_room(fleet.deployments(), fleet.agents()):
+            statuses.add(ProcessorStatus.PENDING)
+        return [
+            processor
+            for processor in health.as_they_are(self._control, "")
+            if processor.status in statuses and should_run(processor) and not processor.running_cpus
+        ]

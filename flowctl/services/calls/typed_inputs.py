@@ -1,0 +1,33 @@
+"""Inputs that users type as JSON: the whole input of a call, or its arguments."""
+
+from __future__ import annotations
+
+import json
+
+from msgspec.structs import replace
+
+from flowctl.model.calls.inputs import ARGUMENTS
+from flowctl.model.calls.messages import Payload
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.recipe.load.arguments import function_of, joined
+from flowctl.services.calls import calls
+from flowctl.services.networks import recipes
+
+
+def needed_arguments(spec: NetworkSpec, socket: str) -> tuple[str, ...]:
+    """Return the arguments that a call of a socket needs, if there are several."""
+    for processor in spec.processors:
+        for own in processor.sockets:
+            if f"{processor.name}.{own.name}" == socket:
+                return joined(own, function_of(processor, own, recipes.source_text))
+    return ()
+
+
+def with_arguments(spec: NetworkSpec, socket: str, payload: Payload) -> Payload:
+    """Return an input as the arguments of its function, if it is a JSON object with all that a join needs."""
+    if payload.content_type != calls.JSON or payload.argument:
+        return payload
+    needed = needed_arguments(spec, socket)
+    value = json.loads(payload.body) if needed else None
+    has_all = isinstance(value, dict) and set(needed) <= value.keys()
+    return replace(payload, content_type=ARGUMENTS) if has_all else payload

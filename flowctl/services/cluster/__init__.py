@@ -1,0 +1,1 @@
+"""Running processors and agents: start, stop, scale, lock, and wait for a state."""

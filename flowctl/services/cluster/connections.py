@@ -1,0 +1,111 @@
+"""Compares the connections that a cluster needs with the limits of its servers."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+
+from flowctl.model.cluster.placement import Fleet
+from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
+from flowctl.model.states import GONE
+from flowctl.planning.desired_concurrency import is_eligible, target_concurrency
+from flowctl.services.cluster.obstacles import Reason
+from flowctl.services.control import Control
+from flowctl.services.queues import queues
+from flowctl.state.backends.connections import LEAST_SPARE, TOO_MANY_REMEDY, of_daemons
+from flowctl.text.formatting import plural
+
+AT_BROKER = 3
+"""Connections of a process to RabbitMQ: for publishing, consuming and administration."""
+_TIMEOUT = 5.0
+
+
+def warnings(control: Control, planned: Sequence[NetworkSpec]) -> list[str]:
+    """Return a warning if the workers would need more connections than Postgres allows."""
+    if control.settings.state.startswith("sqlite:"):
+        return []
+    found = at_database(control, planned)
+    return [f"{found.what}; {found.remedy}"] if found.remedy else []
+
+
+def at_database(control: Control, planned: Sequence[NetworkSpec] = ()) -> Reason:
+    """Compare the need with the limit of Postgres; there is a remedy if it is too low.
+
+    The networks in `planned` count instead of the present ones of their names.
+    """
+    fleet = control.store.fleet.snapshot()
+    workers = most_workers(fleet, planned)
+    limit = control.store.connections.tightest_limit()
+    if limit is None:
+        needed = workers + of_daemons(_agents(fleet)) + LEAST_SPARE
+        return Reason(what=f"up to {needed} connections to the pooler; see its max_client_conn")
+    shares = {
+        "workers": workers,
+        "daemons": limit.daemons,
+        "commands": limit.spare,
+        "other applications": limit.others,
+    }
+    parts = ", ".join(f"{count} for {name}" for name, count in shares.items() if count)
+    text = (
+        f"up to {sum(shares.values())} connections to Postgres are needed ({parts});"
+        f" {limit.name} allows {limit.limit}"
+    )
+    if workers <= limit.room:
+        return Reason(what=text)
+    waiting = plural(workers - limit.room, "worker")
+    return Reason(what=f"{text}, so {waiting} may have to wait", remedy=TOO_MANY_REMEDY)
+
+
+def at_broker(control: Control, management: str) -> Iterator[Reason]:
+    """Compare the need with each limit of the virtual host; there is a remedy if it is too low.
+
+    Raises:
+        Unavailable: the management API does not answer, or refuses this user.
+    """
+    from flowctl.broker.rabbit.management.management import RabbitAccounts
+
+    limits = RabbitAccounts(control.settings.broker, management, _TIMEOUT).limits()
+    fleet = control.store.fleet.snapshot()
+    needs = {
+        # With one scheduler and one command.
+        "connections": AT_BROKER * (most_workers(fleet) + _agents(fleet) + 2),
+        # With `flowctl.lost`.
+        "queues": len(queues.modelled(control)) + 1,
+    }
+    for noun, needed in needs.items():
+        if (limit := limits.get(f"max-{noun}")) is not None:
+            text = f"up to {needed} {noun} are needed at RabbitMQ; max-{noun} allows {limit}"
+            remedy = "raise the limit: rabbitmqctl set_vhost_limits"
+            yield Reason(what=text, remedy=remedy if needed > limit else "")
+
+
+def most_workers(fleet: Fleet, planned: Sequence[NetworkSpec] = ()) -> int:
+    """Return the number of workers if each processor uses as many agents as it can.
+
+    Processors with `idle_after` count with the workers that they have now.
+    """
+    agents = [agent for agent in fleet.agents if agent.status not in GONE]
+    present = Counter((worker.network, worker.processor) for worker in fleet.workers)
+
+    def count(network: str, specs: Iterable[ProcessorSpec]) -> int:
+        total = 0
+        for spec in specs:
+            hosts = max(1, sum(is_eligible(agent, spec) for agent in agents))
+            most = 0 if spec.idle_after else min(spec.scale.max if spec.scale else spec.cpus, hosts)
+            total += max(most, present[network, spec.name]) if spec.enabled else 0
+        return total
+
+    stored: dict[str, list[ProcessorSpec]] = {}
+    for processor in fleet.processors:
+        if target_concurrency(processor):
+            stored.setdefault(processor.network, []).append(processor.spec)
+    counts = {network: count(network, specs) for network, specs in stored.items()}
+    for network in planned:
+        counts[network.name] = count(network.name, network.processors)
+        # A network that is used as a processor is copied with all of its processors.
+        counts[network.name] += sum(counts.get(spec.network, 0) for spec in network.processors)
+    return sum(counts.values())
+
+
+def _agents(fleet: Fleet) -> int:
+    return sum(agent.status not in GONE for agent in fleet.agents)

@@ -1,0 +1,194 @@
+"""Nodes, agents, deployments, workers and the leading scheduler."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from flowctl.errors import NotFound, Refused
+from flowctl.model.cluster.access import Right
+from flowctl.model.cluster.fleet import Agent, Deployment, Lease, Node, Worker
+from flowctl.model.networks.naming import nearest
+from flowctl.model.states import GONE, Desired
+from flowctl.services import change_log
+from flowctl.services.control import Control
+from flowctl.services.object_names import scope, split
+
+
+def nodes(control: Control) -> list[Node]:
+    """Return all nodes."""
+    return list(control.store.fleet.nodes())
+
+
+def node(control: Control, name: str) -> Node:
+    """Return the node with this name, or of the host with this name.
+
+    Raises:
+        NotFound: there is none.
+    """
+    known = nodes(control)
+    for item in known:
+        if name in (item.name, item.hostname):
+            return item
+    raise NotFound("node", name, near=nearest(name, [item.name for item in known]))
+
+
+def agents(control: Control) -> list[Agent]:
+    """Return all agents."""
+    return list(control.store.fleet.agents())
+
+
+def agent(control: Control, name: str) -> Agent:
+    """Return the agent with this name.
+
+    Raises:
+        NotFound: there is none; the message offers the nearest name.
+    """
+    return control.store.fleet.agent(name)
+
+
+def request_agent(control: Control, name: str, wanted: Desired) -> Agent:
+    """Request that an agent run, drain or stop."""
+    control.may_write(Right.OPERATE)
+    agent(control, name)
+    verb = "resume" if wanted is Desired.RUNNING else "drain"
+    verb = "stop" if wanted is Desired.STOPPED else verb
+    command = f"flowctl agent {verb} {name}"
+    change_log.on_agent(
+        control, name, verb, command, lambda: control.store.fleet.request_agent(name, wanted)
+    )
+    return agent(control, name)
+
+
+def expected(found: Agent) -> str:
+    """Return a sentence about the effect of a request to an agent, which may not be running."""
+    wanted = found.requested_status
+    if found.status not in GONE:
+        return f"agent {found.name} {_NEXT[wanted]}"
+    if wanted is Desired.STOPPED:
+        return f"agent {found.name} is {found.status}"
+    later = "accepts new work" if wanted is Desired.RUNNING else "accepts no new work"
+    remedy = "flowctl up -d, or agentd on its host"
+    return f"agent {found.name} is {found.status}: it {later} when it is started ({remedy})"
+
+
+_NEXT = {
+    Desired.RUNNING: "accepts new work",
+    Desired.PAUSED: "accepts no new work",
+    Desired.STOPPED: "was asked to stop",
+    Desired.REMOVED: "was asked to stop",
+}
+
+
+def recall_agents(control: Control, names: Iterable[str]) -> None:
+    """Cancel the stop requests of agents that are started again."""
+    ended = {agent.name for agent in agents(control) if agent.requested_status is Desired.STOPPED}
+    for name in sorted(ended.intersection(names)):
+        control.store.fleet.request_agent(name, Desired.RUNNING)
+
+
+def remove_agent(control: Control, name: str, *, force: bool = False) -> None:
+    """Remove an agent that no longer runs.
+
+    Raises:
+        Refused: it is still running, or still has deployments.
+    """
+    control.may_write(Right.OPERATE)
+    found = agent(control, name)
+    if found.status not in GONE and not force:
+        raise Refused(f"agent {name} is {found.status}", remedy=f"flowctl agent stop {name}")
+    claims = deployments(control, agent=name)
+    if claims and not force:
+        raise Refused(
+            f"agent {name} still has {len(claims)} deployments", remedy="wait until they are moved"
+        )
+
+    def remove() -> None:
+        control.store.fleet.remove_agent(name)
+        command = f"flowctl agent rm {name}"
+        change_log.note(control, "remove", command, (f"agent/{name}",), "forgotten")
+
+    control.store.journal.locked(remove)
+
+
+def deployments(
+    control: Control, network: str = "", processor: str = "", agent: str = ""
+) -> list[Deployment]:
+    """Return deployments: all, or those of a network, a processor, an agent."""
+    found = control.store.fleet.deployments(
+        network=scope(control, network), processor=processor, agent=agent
+    )
+    return list(found)
+
+
+def deployment(control: Control, address: str) -> Deployment:
+    """Return the deployment with this address.
+
+    Raises:
+        NotFound: there is none.
+    """
+    network, name = split(control, address)
+    return control.store.fleet.deployment(name, network)
+
+
+def workers(
+    control: Control, network: str = "", processor: str = "", agent: str = ""
+) -> list[Worker]:
+    """Return workers: all, or those of a network, a processor, an agent."""
+    found = control.store.fleet.workers(
+        network=scope(control, network), processor=processor, agent=agent
+    )
+    return list(found)
+
+
+def worker(control: Control, name: str) -> Worker:
+    """Return the worker with this name.
+
+    Raises:
+        NotFound: there is none; the message offers the nearest name.
+    """
+    known = list(control.store.fleet.workers())
+    for item in known:
+        if item.name == name:
+            return item
+    raise NotFound("worker", name, near=nearest(name, [item.name for item in known]))
+
+
+def kill_worker(control: Control, name: str) -> Worker:
+    """Request its agent to kill the process of a worker; the agent starts a new one immediately.
+
+    Its running calls are retried or fail, according to the retry settings.
+
+    Raises:
+        NotFound: there is no such worker.
+        Refused: it has no process now, or its agent does not run.
+    """
+    control.refuse_readonly()
+    found = worker(control, name)
+    control.may_write(Right.OPERATE, found.network)
+    host = agent(control, found.agent)
+    if host.status in GONE:
+        raise Refused(
+            f"cannot kill worker {name}: agent {host.name} is {host.status}",
+            remedy="flowctl up -d, or start agentd on its host",
+        )
+
+    def kill() -> Worker:
+        killed = control.store.fleet.kill_worker(found.name)
+        said = f"process {killed.pid} on {killed.agent}"
+        change_log.note(
+            control,
+            "kill",
+            f"flowctl kill {name}",
+            (f"worker/{name}", f"processor/{killed.processor}"),
+            said,
+            network=killed.network,
+        )
+        return killed
+
+    return control.store.journal.locked(kill)
+
+
+def leader(control: Control) -> Lease | None:
+    """Return the lease of the leading scheduler, or None."""
+    lease = control.store.scheduling.lease()
+    return lease if lease and lease.expires_at > control.clock.now() else None

@@ -1,0 +1,128 @@
+"""The running calls that an operation waits for, and how it cuts them short."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import TypeVar
+
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Call
+from flowctl.model.cluster.fleet import Worker
+from flowctl.model.networks.flow import Processor
+from flowctl.model.states import ALIVE, CallStatus, WorkerStatus
+from flowctl.services.cluster import fleet, processors
+from flowctl.services.control import Control
+from flowctl.text.formatting import first_of, plural
+
+T = TypeVar("T")
+ENDING = frozenset({"stop", "restart"})
+"""The operations that end workers."""
+_MOST_READ = 1000
+_SHORT_ID = 12
+
+
+def workers_of(control: Control, kind: str, name: str) -> list[Worker]:
+    """Return the workers with a process of a processor, network or agent, on agents that are alive."""
+    store = control.store.fleet
+    if kind == "processor":
+        members = processors.with_copies(control, processors.find(control, name))
+        found = [worker for item in members for worker in store.workers(item.network, item.name)]
+    else:
+        found = store.workers(network=name) if kind == "network" else store.workers(agent=name)
+    return _alive(control, found)
+
+
+def _alive(control: Control, found: Sequence[Worker]) -> list[Worker]:
+    store = control.store.fleet
+    alive = {agent.name for agent in store.agents() if agent.status in ALIVE} if found else ()
+    return [worker for worker in found if worker.pid and worker.agent in alive]
+
+
+def describe(control: Control, kind: str, *names: str) -> str:
+    """Return which calls these processors, networks or agents run, or an empty text."""
+    workers = [worker for name in names for worker in workers_of(control, kind, name)]
+    if kind != "agent":
+        return _of_workers(control, workers)
+    # Workers of deleted and renamed networks have no record.
+    return _text([call for call in _running(control) if call.agent in names], workers)
+
+
+def _of_workers(control: Control, workers: Sequence[Worker]) -> str:
+    names, networks = {w.name for w in workers}, sorted({w.network for w in workers})
+    calls = [call for network in networks for call in _running(control, network)]
+    return _text([call for call in calls if call.worker in names], workers)
+
+
+def _running(control: Control, network: str = "") -> list[Call]:
+    running = (CallStatus.RUNNING,)
+    wanted = CallFilter(network=network, status=running, ascending=True, limit=_MOST_READ, most=1)
+    return control.store.traffic.calls(wanted)[0]
+
+
+def _text(calls: Sequence[Call], workers: Sequence[Worker]) -> str:
+    """Count and name calls; those that started in the last second have no record yet."""
+    count = max(len(calls), sum(worker.busy for worker in workers))
+    names = [f"{call.id[:_SHORT_ID]} of {call.socket}" for call in calls]
+    return (
+        plural(count, "running call") + (f" ({first_of(names)})" if names else "") if count else ""
+    )
+
+
+def awaited(control: Control, verb: str, kind: str, name: str, *, force: bool) -> str:
+    """Return a sentence about the calls that an operation waits for; empty if there are none."""
+    if verb not in ENDING or (force and kind != "agent"):
+        return ""
+    if force:  # it reaches only workers with a record
+        known = {worker.name for worker in workers_of(control, kind, name)}
+        others = [c for c in _running(control) if c.agent == name and c.worker not in known]
+        calls, remedy = _text(others, ()), "to end them: flowctl cancel CALL"
+    else:
+        calls, remedy = describe(control, kind, name), "to interrupt, repeat with --force"
+    return calls and f"{kind} {name} first finishes {calls}; {remedy}"
+
+
+def outliving(control: Control, kind: str, name: str) -> list[str]:
+    """Return a sentence about the calls that will continue after an object is deleted, if there are any."""
+    calls = describe(control, kind, name) if kind in ("network", "processor") else ""
+    return [f"its workers first finish {calls}; to end them: flowctl cancel CALL"] if calls else []
+
+
+def of_ending_workers(control: Control, found: Sequence[Processor]) -> str:
+    """Return a sentence about the calls that delay the end of workers of these processors, if any."""
+    names = {(processor.network, processor.name) for processor in found}
+    workers = [
+        worker
+        for network in sorted({network for network, _ in names})
+        for worker in control.store.fleet.workers(network)
+        if worker.status is WorkerStatus.DRAINING
+        and worker.busy
+        and (network, worker.processor) in names
+    ]
+    if not workers:
+        return ""
+    remedy = f"flowctl kill {workers[0].name}"
+    return f"waits for {_of_workers(control, workers)}; to interrupt: {remedy}"
+
+
+def beyond_concurrency(control: Control, processor: Processor) -> str:
+    """Return a sentence about the calls of a processor if they exceed its concurrency."""
+    workers = _alive(control, control.store.fleet.workers(processor.network, processor.name))
+    if sum(worker.busy for worker in workers) <= processor.spec.cpus:
+        return ""
+    return (
+        f"{processor.name} has {_of_workers(control, workers)}, more than its concurrency of "
+        f"{processor.spec.cpus}; to end one: flowctl cancel CALL"
+    )
+
+
+def interrupting(control: Control, kind: str, name: str, end: Callable[[], T]) -> T:
+    """Call `end`, which stops or restarts an object, and have its workers interrupt their calls."""
+
+    def work() -> T:
+        for worker in workers_of(control, kind, name):
+            fleet.kill_worker(control, worker.name)
+        return end()
+
+    control.refuse_readonly()
+    # In one transaction: an agent leaves no time to clean up unless the worker is to end anyway.
+    return control.store.journal.locked(work)

@@ -1,0 +1,1 @@
+"""Interactive changes of networks: editors, drafts, copies and the library."""

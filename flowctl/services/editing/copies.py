@@ -1,0 +1,117 @@
+"""Copy processors and networks: their settings, sockets and inner plugs, but no messages or history."""
+
+from __future__ import annotations
+
+from msgspec import Struct, structs
+
+from flowctl.errors import Conflict
+from flowctl.model.cluster.access import Right
+from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
+from flowctl.model.networks.naming import links_networks, plug_name
+from flowctl.recipe.changes.copies import inner_plugs
+from flowctl.recipe.load.new_names import named, with_own_steps
+from flowctl.services.cluster import processors
+from flowctl.services.control import Control
+from flowctl.services.networks import network_edits, recipes
+from flowctl.services.object_names import split
+
+
+class Copied(Struct, frozen=True, kw_only=True):
+    """A copy that was made."""
+
+    network: str
+    name: str
+    """The processor; empty for a network."""
+    plugs: dict[str, str]
+    """New names of copied plugs, by the given names that are in use in the target."""
+    schedules: tuple[str, ...]
+    """Sockets with a schedule, which calls the copy from now on."""
+    missing_secrets: tuple[str, ...]
+    """Secrets that the copy uses and that have no value in its network."""
+    links: tuple[str, ...] = ()
+    """Plugs between the copied network and others, which are not copied."""
+
+
+def copy_processor(control: Control, address: str, target: str) -> Copied:
+    """Copy a processor to `NAME` in the same network, or to `NETWORK/NAME`.
+
+    Raises:
+        NotFound: there is no such processor or network.
+        Conflict: the target exists.
+        RecipeError: the name is invalid, or the copy needs sockets that the target network lacks.
+    """
+    control.refuse_readonly()
+    found = processors.find(control, address)
+    place = split(control, target)
+    network = place.network if "/" in target else found.network
+    control.may_write(Right.DEVELOP, network)
+    source = control.store.flows.spec(found.network)
+    copy = named(found.spec, place.name)
+    renamed: dict[str, str] = {}
+
+    def change(spec: NetworkSpec) -> NetworkSpec:
+        if any(item.name == place.name for item in spec.processors):
+            raise Conflict(
+                f'processor "{network}/{place.name}" exists', remedy="choose another name"
+            )
+        plugs = inner_plugs(spec, source, {found.name: place.name})
+        given = {old: plug.name for old, plug in plugs.items() if plug.name not in ("", old)}
+        renamed.update(given)
+        return structs.replace(
+            spec, processors=(*spec.processors, copy), plugs=(*spec.plugs, *plugs.values())
+        )
+
+    planned = network_edits.edit(control, network, change)
+    recipes.apply(control, planned, "copy")
+    return _copied(control, network, place.name, (copy,), renamed)
+
+
+def copy_network(control: Control, name: str, target: str) -> Copied:
+    """Copy a network with its processors, inner plugs and deployments.
+
+    Settings of agents are not copied: they apply to all networks.
+
+    Raises:
+        NotFound: there is no such network.
+        Conflict: the target exists.
+        RecipeError: the name is invalid.
+    """
+    control.refuse_readonly()
+    source = control.store.flows.spec(name)
+    control.may_write(Right.DEVELOP, target)
+    if any(network.name == target for network in control.store.flows.networks()):
+        raise Conflict(f'network "{target}" exists', remedy="choose another name")
+    own = tuple(with_own_steps(spec, name) for spec in source.processors)
+    inner = tuple(plug for plug in source.plugs if not links_networks(plug))
+    links = tuple(plug_name(plug) for plug in source.plugs if links_networks(plug))
+    wanted = structs.replace(source, name=target, processors=own, plugs=inner, agents=())
+    planned = network_edits.edit(control, target, lambda _empty: wanted, may_create=True)
+    recipes.apply(control, planned, "copy")
+    return structs.replace(_copied(control, target, "", wanted.processors, {}), links=links)
+
+
+def _copied(
+    control: Control,
+    network: str,
+    name: str,
+    copies: tuple[ProcessorSpec, ...],
+    plugs: dict[str, str],
+) -> Copied:
+    missing: list[str] = []
+    if wanted := {secret for spec in copies for secret in spec.secrets()}:
+        from flowctl.services.access import secret_values  # loads `cryptography`
+
+        known = secret_values.missing(control, network)
+        missing = [secret for secret in known if secret.partition("/")[2] in wanted]
+    return Copied(
+        network=network,
+        name=name,
+        plugs=plugs,
+        schedules=tuple(
+            f"{spec.name}.{socket.name}"
+            for spec in copies
+            for socket in spec.sockets
+            if socket.schedule and not socket.schedule.paused
+        ),
+        missing_secrets=tuple(missing),
+    )

@@ -1,0 +1,156 @@
+"""Edit, plan and apply drafts of networks, and find the code of their processors."""
+
+from __future__ import annotations
+
+from collections import Counter
+from contextlib import suppress
+
+from flowctl.config.paths import expand
+from flowctl.errors import Conflict, InvalidInput, Misconfigured
+from flowctl.model.networks.flow import NetworkSpec, Source, SourceKind
+from flowctl.recipe.changes.change_text import described, summary
+from flowctl.recipe.changes.diff import Changes, diff, differences
+from flowctl.recipe.editing import draft as drafted
+from flowctl.recipe.editing.draft import Draft
+from flowctl.recipe.load.build import default_module
+from flowctl.recipe.load.tasks import text_of
+from flowctl.recipe.syntax.scalars import is_identifier
+from flowctl.services import change_log
+from flowctl.services.control import Control
+from flowctl.services.editing.draft_store import DraftStore
+from flowctl.services.networks import comments, network_edits, recipes, renames, renaming
+from flowctl.services.networks.network_edits import Edit
+from flowctl.services.networks.recipes import Plan, Recipe
+from flowctl.text.formatting import first_of
+
+
+def edit(draft: Draft, words: str, change: Edit) -> Draft:
+    """Return a draft after an edit, which is described by `words`.
+
+    Raises:
+        RecipeError: the resulting network is invalid.
+    """
+    spec = network_edits.validated(draft.spec, change(draft.spec))
+    return draft if spec == draft.spec else drafted.edited(draft, spec, words)
+
+
+def follow(drafts: DraftStore, present: NetworkSpec, revision: int) -> Draft | None:
+    """Return the draft of a network with the changes that other users made since it was begun.
+
+    A draft whose changes are all in the network is discarded. One that conflicts with them is
+    returned as it is: `plan` reports the conflict.
+    """
+    draft = drafts.of(present.name)
+    if draft is None or revision <= draft.revision:
+        return draft
+    with suppress(Conflict, Misconfigured):
+        after = drafted.rebased(draft, present, revision)
+        if draft.steps and after.is_empty:
+            drafts.discard(present.name)
+        else:
+            drafts.keep(after)
+    return drafts.of(present.name)
+
+
+def merged(before: Draft | None, after: Draft | None) -> str:
+    """Return the changes of the network that `follow` merged into a draft; empty if there are none."""
+    if before is None or after is None or before.revision == after.revision:
+        return ""
+    return described(differences(diff(before.base, after.base)))
+
+
+def plan(control: Control, draft: Draft) -> Plan:
+    """Return the plan that applies a draft to the present network.
+
+    Raises:
+        Conflict: another user changed an object that the draft changes differently.
+        RecipeError: the draft is invalid together with the changes of other users.
+        NotFound: another user deleted the network.
+    """
+    if draft.names:
+        present, revision = recipes.present(control, draft.network)
+        merged = drafted.rebased(draft, present, revision)
+        target = network_edits.validated(merged.start, merged.spec)
+        since = merged.start, revision
+        return recipes.plan(control, Recipe(spec=target, source=""), since, merged.names)
+    return network_edits.edit(
+        control,
+        draft.network,
+        lambda present: drafted.rebased(draft, present, 0).spec,
+        may_create=not draft.revision,
+    )
+
+
+def apply(control: Control, planned: Plan) -> str:
+    """Apply the plan of a draft as one change, and return a summary.
+
+    Raises:
+        Conflict: the network changed since the plan was made.
+        Refused: a processor cannot be renamed now.
+    """
+    if planned.changes.names:
+        _apply_with_new_names(control, planned)
+    else:
+        recipes.apply(control, planned)
+    return f"network {planned.changes.network} applied: {summary(planned.changes, applied=True)}"
+
+
+def comment(draft: Draft) -> str:
+    """Return what the edits of a draft did, as the comment of the version that it makes."""
+    counts = Counter(step.words for step in draft.steps)
+    return first_of(
+        [words if count == 1 else f"{words} ({count} times)" for words, count in counts.items()]
+    )
+
+
+def _apply_with_new_names(control: Control, planned: Plan) -> None:
+    changes, spec = planned.changes, planned.recipe.spec
+    recipes.check(control, planned)
+
+    def act() -> None:
+        # First, since new names change the revision.
+        control.store.flows.apply(Changes(network=spec.name, new=False), expect=planned.revision)
+        renaming.change_renamed(control, changes.names, spec)
+        comments.write(control, spec)
+
+    change_log.on_renamed(control, "flowctl apply -", act, changes)
+    renames.follow_soon(control)
+
+
+def typed_code(processor: str, code: str) -> Source:
+    """Return the source of a processor whose code is part of its network."""
+    return Source(kind=SourceKind.CODE, code=code, module=default_module(processor))
+
+
+def file_code(place: str) -> Source:
+    """Return the source of a processor whose code is a Python file; packages around it are respected.
+
+    Raises:
+        InvalidInput: there is no such file, or Python cannot import it.
+    """
+    file = expand(place.strip()).absolute()
+    if file.suffix != ".py" or not file.is_file():
+        raise InvalidInput(f"there is no Python file {file}", remedy="name a file that ends in .py")
+    names, folder = [] if file.stem == "__init__" else [file.stem], file.parent
+    while (folder / "__init__.py").is_file():
+        names.insert(0, folder.name)
+        folder = folder.parent
+    if wrong := next((name for name in names if not is_identifier(name)), ""):
+        raise InvalidInput(
+            f'Python cannot import {file}: "{wrong}" is not a name', remedy="rename the file"
+        )
+    return Source(kind=SourceKind.PATH, path=str(folder), module=".".join(names))
+
+
+def code_of(source: Source) -> str:
+    """Return the code of a processor.
+
+    Raises:
+        InvalidInput: it is not on this host, or not Python.
+    """
+    if found := text_of(source, recipes.source_text):
+        return found[0]
+    raise InvalidInput(
+        f"the code of a {source.kind} source cannot be read here",
+        remedy="write the sockets as text",
+    )

@@ -1,0 +1,206 @@
+"""Edit objects as text: the recipe of one processor or of a whole network.
+
+The edited text is planned against the current network. The edit is refused if another user changed the
+object in the meantime.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from msgspec import structs
+
+from flowctl.errors import Conflict, InvalidInput, Problem, RecipeError, Refused
+from flowctl.model.networks.comments import Comment
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.recipe.changes.change_text import summary
+from flowctl.services.cluster import fleet, processors
+from flowctl.services.control import Control
+from flowctl.services.editing.editor import kept
+from flowctl.services.networks import network_edits, plugs, recipes, sockets
+from flowctl.services.networks.recipes import Plan
+
+_MARK = "#: "
+"""The prefix of lines with instructions and problems, which are not part of the text."""
+KINDS = ("network", "processor", "socket", "plug", "schedule", "task", "deployment", "worker")
+"""The kinds of objects that can be edited: those in a recipe, and those created from one."""
+
+
+@dataclass(frozen=True)
+class Draft:
+    """The text of an object while it is edited."""
+
+    network: str
+    processor: str
+    """Empty if the text is the whole network."""
+    live: NetworkSpec
+    """The object when the edit began: its network, or one with only its processor."""
+    text: str
+    problems: tuple[Problem, ...] = field(default=())
+    """The problems of the text."""
+
+    @property
+    def name(self) -> str:
+        """The edited object."""
+        return f"processor {self.processor}" if self.processor else f"network {self.network}"
+
+    @property
+    def page(self) -> str:
+        """The content of the editor: instructions and problems, then the text."""
+        return "".join(f"{_MARK}{line}\n" for line in self._head()) + self.text
+
+    def _head(self) -> list[str]:
+        first = f"{self.name}: save and close to see the plan, or close without changes to cancel"
+        return [first, *self.complaints]
+
+    @property
+    def complaints(self) -> list[str]:
+        """The problems, with line numbers of the page."""
+        shift = len(self.problems) + 1
+        moved = (replace(p, line=p.line + shift if p.line else 0) for p in self.problems)
+        return [str(problem) for problem in moved]
+
+    def changed(self, page: str) -> Draft:
+        """Return the draft with the text of an edited page."""
+        lines = page.splitlines(keepends=True)
+        text = "".join(line for line in lines if not line.startswith(_MARK.strip()))
+        return replace(self, text=text, problems=())
+
+
+def draft(control: Control, kind: str, address: str) -> Draft:
+    """Return the text of the processor that an object belongs to, or else of its network.
+
+    Raises:
+        NotFound: there is no such object.
+        InvalidInput: objects of this kind cannot be edited.
+    """
+    network, processor = _place(control, kind, address)
+    from flowctl.recipe.load.dump import dump
+
+    live = _live(control, network, processor)
+    if processor and not _is_valid(live):
+        # It refers to others, so only the whole network is a valid recipe.
+        processor, live = "", _live(control, network)
+    return Draft(network, processor, live, dump(live))
+
+
+def _place(control: Control, kind: str, address: str) -> tuple[str, str]:
+    """Return the network and the processor of an object; the processor is empty if there is none."""
+    if kind == "network":
+        return control.store.flows.spec(address).name, ""
+    if kind == "plug":
+        return plugs.find(control, address).network, ""
+    if kind == "processor":
+        found = processors.find(control, address)
+        return found.network, found.name
+    if kind in ("socket", "schedule"):
+        socket = sockets.find(control, address)
+        return socket.network, socket.processor
+    if kind == "task":
+        task, users = sockets.task(control, address)
+        return users[0].network, task.processor
+    if kind in ("worker", "deployment"):
+        find = fleet.worker if kind == "worker" else fleet.deployment
+        served = find(control, address)
+        return served.network, served.processor
+    raise InvalidInput(f"cannot edit a {kind}", remedy="choose one of " + ", ".join(KINDS))
+
+
+def _live(control: Control, network: str, processor: str = "") -> NetworkSpec:
+    """Return a network, or one that contains only this processor."""
+    spec = control.store.flows.spec(network)
+    own = tuple(found for found in spec.processors if found.name == processor)
+    if not processor:
+        return spec
+    comments = tuple(item for item in spec.comments if _explains(item, processor))
+    return NetworkSpec(name=network, processors=own, comments=comments)
+
+
+def _explains(comment: Comment, processor: str) -> bool:
+    """Return whether a comment belongs to a processor."""
+    return comment.path.split(".")[:2] == ["processors", processor]
+
+
+def _is_valid(spec: NetworkSpec) -> bool:
+    try:
+        recipes.from_spec(spec)
+    except RecipeError:
+        return False
+    return True
+
+
+def planned(control: Control, changed: Draft) -> Plan:
+    """Return the plan of an edited text.
+
+    Raises:
+        RecipeError: the text is invalid, or describes other objects too.
+        Conflict: another user changed the object in the meantime.
+        Refused: nothing would change.
+    """
+    spec = recipes.parsed(changed.text, changed.name, Path.cwd()).spec
+    if spec.name != changed.network:
+        raise RecipeError(
+            (
+                Problem(
+                    f'cannot rename network "{changed.network}"',
+                    path="network",
+                    remedy="apply a recipe with the new name",
+                ),
+            ),
+            source=changed.name,
+        )
+    if changed.processor:
+        found = _with_processor(control, changed, spec)
+    else:
+        found = recipes.plan(control, recipes.Recipe(spec=spec, source=""))
+    # After the plan was made: `apply` refuses it if the network changes later.
+    if _live(control, changed.network, changed.processor) != changed.live:
+        raise Conflict(
+            f"another user changed {changed.name} in the meantime",
+            remedy=f"edit again; your text is in {kept(changed.text, '.yaml')}",
+        )
+    if found.changes.is_empty and spec.comments == changed.live.comments:
+        raise Refused("the text describes the current state: nothing was changed")
+    return found
+
+
+def _with_processor(control: Control, changed: Draft, spec: NetworkSpec) -> Plan:
+    names = [processor.name for processor in spec.processors]
+    if names != [changed.processor] or spec.plugs or spec.deployments or spec.agents:
+        what = f"this text can only contain processor {changed.processor}"
+        raise RecipeError(
+            (Problem(what, remedy=f"flowctl edit network/{changed.network}"),), source=changed.name
+        )
+    return network_edits.edit(control, changed.network, lambda network: _exchanged(network, spec))
+
+
+def _exchanged(network: NetworkSpec, edited: NetworkSpec) -> NetworkSpec:
+    """Return a network with its processor replaced by the edited one."""
+    own = {processor.name: processor for processor in edited.processors}
+    every = tuple(own.get(processor.name, processor) for processor in network.processors)
+    names = set(own)
+    comments = [
+        comment
+        for comment in network.comments
+        if not any(_explains(comment, name) for name in names)
+    ]
+    comments += [
+        comment for comment in edited.comments if any(_explains(comment, name) for name in names)
+    ]
+    return structs.replace(network, processors=every, comments=tuple(comments))
+
+
+def apply(control: Control, found: Plan) -> str:
+    """Apply an edit and return a summary.
+
+    Raises:
+        Conflict: the network changed since the plan was made.
+    """
+    try:
+        recipes.apply(control, found, action="edit")
+    except Conflict as error:
+        place = kept(recipes.text(found.recipe), ".yaml")
+        error.remedy = f"edit again; the edited network is in {place}"
+        raise
+    return f"network {found.changes.network} edited: {summary(found.changes, applied=True)}"

@@ -1,0 +1,58 @@
+"""Edit a text in the user's editor."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import subprocess
+import sys
+import tempfile
+from collections.abc import Mapping
+from pathlib import Path
+
+from flowctl.errors import InvalidInput, Refused
+from flowctl.text import texts
+
+
+def chosen(environ: Mapping[str, str] | None = None) -> str:
+    """Return the command of the editor in $VISUAL or $EDITOR; empty if the user has set none."""
+    environ = os.environ if environ is None else environ
+    return environ.get("VISUAL") or environ.get("EDITOR") or ""
+
+
+def edited(text: str, suffix: str, environ: Mapping[str, str] | None = None) -> str:
+    """Open a text in $VISUAL, $EDITOR or vi, and return the saved text.
+
+    Raises:
+        InvalidInput: the editor cannot be started.
+        Refused: the editor failed, or the text is unchanged.
+    """
+    named = chosen(environ)
+    if not named and not (sys.stdin.isatty() and sys.stdout.isatty()):
+        raise InvalidInput(
+            "no terminal for an editor", remedy="set EDITOR to a program that needs none"
+        )
+    command = shlex.split(named or "vi")
+    with tempfile.TemporaryDirectory(prefix="flowctl-") as folder:
+        file = Path(folder) / f"edit{suffix}"
+        file.write_text(text, encoding="utf-8")
+        try:
+            done = subprocess.run([*command, str(file)], check=False)
+        except OSError as error:
+            raise InvalidInput(
+                f"cannot run the editor {command[0]}: {error.strerror}", remedy="set EDITOR"
+            ) from error
+        after = texts.read(file)
+    if done.returncode:
+        raise Refused(f"{command[0]} exited with status {done.returncode}: nothing was changed")
+    if after == text:
+        raise Refused("the text was not edited: nothing was changed")
+    return after
+
+
+def kept(text: str, suffix: str) -> str:
+    """Save a text that could not be applied in a new file, and return its path."""
+    descriptor, name = tempfile.mkstemp(prefix="flowctl-edit-", suffix=suffix)
+    with os.fdopen(descriptor, "w", encoding="utf-8") as file:
+        file.write(text)
+    return name

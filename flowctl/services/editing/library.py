@@ -1,0 +1,382 @@
+"""The library: save processors with the plugs between them, insert them into networks, update them.
+
+A processor that comes from the library names its origin in the recipe key `library`.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from functools import cache
+from itertools import chain, count
+from pathlib import Path
+from typing import Any
+
+from msgspec.structs import fields, replace
+
+from flowctl import recipe as recipe_package
+from flowctl.errors import Conflict, InvalidInput, NotFound, Refused
+from flowctl.model.cluster.access import Right
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec, Processor, ProcessorSpec, SourceKind
+from flowctl.model.networks.library import LibraryEntry, Origin, Outdated, origin
+from flowctl.model.networks.limits import Scale
+from flowctl.model.networks.naming import nearest, plug_name
+from flowctl.services import change_log
+from flowctl.services.cluster import processors
+from flowctl.services.control import Control
+from flowctl.services.networks import network_edits, recipes
+from flowctl.services.networks.network_edits import Edit
+from flowctl.services.networks.recipes import Plan
+
+_FOLDER = Path(recipe_package.__file__).parent / "library"
+_SELECTION = re.compile(r"\b(plugs|routes)\[")
+_OWN = frozenset({"name", "library"})
+"""Fields that `update` does not take from the library."""
+
+
+def listed(control: Control, text: str = "") -> list[LibraryEntry]:
+    """Return the newest version of each entry; with a text those that contain all of its words."""
+    newest: dict[str, LibraryEntry] = {}
+    for entry in _all(control):
+        newest.setdefault(entry.name, entry)
+    words = text.lower().split()
+    return [
+        entry
+        for _, entry in sorted(newest.items())
+        if all(word in _searched(entry) for word in words)
+    ]
+
+
+def _searched(entry: LibraryEntry) -> str:
+    own = (f"{item.name} {item.description} {item.source.code}" for item in entry.recipe.processors)
+    return " ".join((entry.name, entry.description, *own)).lower()
+
+
+def find(control: Control, address: str) -> LibraryEntry:
+    """Return an entry: the newest version, or that of `NAME@VERSION`.
+
+    Raises:
+        NotFound: there is none.
+    """
+    name, _, number = address.partition("@")
+    found = [entry for entry in _all(control) if entry.name == name]
+    if not found:
+        near = nearest(name, {entry.name for entry in _all(control)})
+        raise NotFound("library entry", name, near=near, remedy="flowctl library ls")
+    for entry in found:
+        if number in ("", str(entry.version)):
+            return entry
+    known = ", ".join(str(entry.version) for entry in found)
+    raise NotFound("library entry", address, remedy=f"versions of {name}: {known}")
+
+
+def versions(control: Control, name: str) -> list[int]:
+    """Return the numbers of the versions of an entry, the newest first."""
+    return [entry.version for entry in _all(control) if entry.name == name]
+
+
+def _all(control: Control) -> list[LibraryEntry]:
+    """Return all versions of all entries, the newest of each first."""
+    return [*builtin(), *control.store.library.entries()]
+
+
+@cache
+def builtin() -> tuple[LibraryEntry, ...]:
+    """Return the entries that come with flowctl, from the files `NAME@VERSION.yaml`."""
+    found = []
+    for file in _FOLDER.glob("*.yaml"):
+        name, _, version = file.stem.partition("@")
+        spec = recipes.parsed(file.read_text(), str(file), _FOLDER).spec
+        text = " ".join(item.description for item in spec.processors)
+        entry = LibraryEntry(name=name, version=int(version), description=text, recipe=spec)
+        found.append(entry)
+    return tuple(sorted(found, key=lambda entry: (entry.name, -entry.version)))
+
+
+def add(
+    control: Control, name: str, addresses: Sequence[str], description: str = ""
+) -> LibraryEntry:
+    """Save processors of a network, and the plugs between them, as a new version of an entry.
+
+    Raises:
+        InvalidInput: the processors belong to several networks.
+        Refused, RecipeError: as for `save`.
+    """
+    chosen = [processors.find(control, address) for address in addresses]
+    networks = {item.network for item in chosen}
+    if len(networks) > 1:
+        raise InvalidInput(
+            f"the processors belong to several networks: {', '.join(sorted(networks))}",
+            remedy="select processors of one network",
+        )
+    spec = control.store.flows.spec(networks.pop())
+    return save(control, name, spec, [item.name for item in chosen], description)
+
+
+def save(
+    control: Control, name: str, spec: NetworkSpec, chosen: Sequence[str], description: str = ""
+) -> LibraryEntry:
+    """Save processors of a network, which may be a draft, and the plugs between them, as in `add`.
+
+    Raises:
+        Refused: an entry of this name comes with flowctl.
+        RecipeError: the processors are no valid recipe without the others, or the name is invalid.
+    """
+    control.may_write(Right.DEVELOP)
+    if any(entry.name == name for entry in builtin()):
+        raise Refused(f'the entry "{name}" comes with flowctl', remedy="choose another name")
+    names = set(chosen)
+    made = NetworkSpec(
+        name=name,
+        processors=tuple(_portable(item) for item in spec.processors if item.name in names),
+        plugs=tuple(plug for plug in spec.plugs if _ends(plug) <= names),
+    )
+    valid = recipes.from_spec(made, f"library entry {name}").spec
+    description = description or " ".join(filter(None, (p.description for p in valid.processors)))
+    entry = LibraryEntry(
+        name=name, version=_last_used(control, name), description=description, recipe=valid, created_by=control.who,
+        created_at=control.clock.now(),
+    )  # fmt: skip
+    added = control.store.library.add(entry)
+    change_log.note(
+        control,
+        "add",
+        add_command(name, spec.name, chosen),
+        (f"library/{name}",),
+        f"{added.address} saved",
+    )
+    return added
+
+
+def add_command(name: str, network: str, chosen: Sequence[str]) -> str:
+    """Return the command that saves processors of a network.
+
+    >>> add_command("rows", "shop", ["parse", "store"])
+    'flowctl library add rows shop/parse shop/store'
+    """
+    return " ".join(["flowctl library add", name, *(f"{network}/{item}" for item in chosen)])
+
+
+def _last_used(control: Control, name: str) -> int:
+    """Return the newest version of an entry that a processor was made from; the entry may be deleted."""
+    used = (origin(item.spec.library) for item in control.store.flows.processors())
+    return max((item.version for item in used if item and item.entry == name), default=0)
+
+
+def _portable(spec: ProcessorSpec) -> ProcessorSpec:
+    """Return a processor without what binds it to the hosts and the load of one cluster."""
+    cpus = _within(1, spec.scale) if spec.scale else spec.cpus
+    return replace(spec, cpus=cpus, host="", labels={}, run_as="", library="")
+
+
+def _within(cpus: int, scale: Scale) -> int:
+    return min(max(cpus, scale.min), scale.max)
+
+
+def _ends(plug: PlugSpec) -> set[str]:
+    """Return the processors that a plug refers to."""
+    return {end.partition(".")[0] for end in (plug.source, plug.target, plug.gather) if end}
+
+
+def delete(control: Control, name: str) -> int:
+    """Delete an entry with all versions; processors made from it remain.
+
+    Raises:
+        NotFound: there is none.
+        Refused: it comes with flowctl.
+    """
+    control.may_write(Right.DEVELOP)
+    if any(entry.name == name for entry in builtin()):
+        raise Refused(f'the entry "{name}" comes with flowctl and cannot be deleted')
+    find(control, name)
+    count = control.store.library.delete(name)
+    command = f"flowctl library delete {name}"
+    change_log.note(control, "delete", command, (f"library/{name}",), "deleted")
+    return count
+
+
+def plan_insert(control: Control, address: str, network: str, new_name: str = "") -> Plan:
+    """Plan to insert an entry into a network, which is created if it does not exist.
+
+    Processors whose names are taken get a number. With a new name, a single processor gets this name,
+    and several get it as a prefix.
+
+    Raises:
+        Conflict: a processor has the new name.
+    """
+    change = inserting(find(control, address), new_name)
+    return network_edits.edit(control, network, change, may_create=True)
+
+
+def inserting(entry: LibraryEntry, new_name: str = "") -> Edit:
+    """Return the edit that adds the processors of an entry and their plugs, with names as in `plan_insert`."""
+
+    def change(present: NetworkSpec) -> NetworkSpec:
+        taken = {item.name for item in present.processors}
+        names = _names([item.name for item in entry.recipe.processors], taken, new_name)
+        inserted = [
+            replace(
+                _renamed(item, names),
+                library=str(Origin(entry.name, item.name, entry.version)),
+            )
+            for item in entry.recipe.processors
+        ]
+        used = {plug_name(plug) for plug in present.plugs}
+        plugs = [_replugged(plug, names, used) for plug in entry.recipe.plugs]
+        return network_edits.with_parts(present, inserted, plugs)
+
+    return change
+
+
+def selecting_plugs(planned: Plan) -> list[str]:
+    """Return the inserted processors whose code selects plugs by names that the insertion changed."""
+    added = {change.name for change in planned.changes.of("processor", "add")}
+    return to_adapt([item for item in planned.recipe.spec.processors if item.name in added])
+
+
+def to_adapt(inserted: Sequence[ProcessorSpec]) -> list[str]:
+    """Return the processors of an entry whose code selects plugs by names that their new names changed."""
+    whence = {item.name: origin(item.library) for item in inserted}
+    if all(found and found.processor == name for name, found in whence.items()):
+        return []
+    return [item.name for item in inserted if _SELECTION.search(item.source.code)]
+
+
+def _names(own: Sequence[str], taken: set[str], new_name: str) -> dict[str, str]:
+    """Return the name of each processor in the network.
+
+    >>> _names(["parse", "store"], {"parse"}, "")
+    {'parse': 'parse-2', 'store': 'store-2'}
+    >>> _names(["parse"], set(), "rows"), _names(["parse", "store"], set(), "etl")
+    ({'parse': 'rows'}, {'parse': 'etl-parse', 'store': 'etl-store'})
+    """
+    if new_name:
+        names = {name: f"{new_name}-{name}" if own[1:] else new_name for name in own}
+        if clash := sorted(taken.intersection(names.values())):
+            raise Conflict(f'processor "{clash[0]}" exists', remedy="choose another name with --as")
+        return names
+    names, number = {name: name for name in own}, 1
+    while taken.intersection(names.values()):
+        number += 1
+        names = {name: f"{name}-{number}" for name in own}
+    return names
+
+
+def _renamed(spec: ProcessorSpec, names: Mapping[str, str]) -> ProcessorSpec:
+    from flowctl.recipe.load import canvases
+    from flowctl.recipe.load.nodes import is_without_code, no_source
+    from flowctl.recipe.syntax import expression
+
+    name = names[spec.name]
+    source = no_source(name) if is_without_code(spec) else spec.source
+    canvas = spec.canvas
+    if canvas:
+        sockets = {socket: _address(socket, names) for socket in canvases.called([spec])}
+        canvas = expression.write(canvases.renamed(expression.read(canvas), sockets))
+    return replace(spec, name=name, source=source, canvas=canvas)
+
+
+def _replugged(plug: PlugSpec, names: Mapping[str, str], used: set[str]) -> PlugSpec:
+    """Return a plug with its new ends; a given name that is in use gets a number."""
+    ends = {key: _address(getattr(plug, key), names) for key in ("source", "target", "gather")}
+    numbered = (f"{plug.name}-{number}" for number in count(2))
+    free = next(name for name in chain([plug.name], numbered) if name not in used)
+    return replace(plug, **ends, name=free if plug.name else "")
+
+
+def _address(socket: str, names: Mapping[str, str]) -> str:
+    processor, dot, own = socket.partition(".")
+    return f"{names.get(processor, processor)}{dot}{own}"
+
+
+def outdated(control: Control, found: Iterable[Processor] | None = None) -> list[Outdated]:
+    """Return the processors (of all networks) that an older version of an entry was inserted for."""
+    made = [
+        (item, whence)
+        for item in (processors.listed(control) if found is None else found)
+        if (whence := origin(item.spec.library))
+    ]
+    newest = {entry.name: entry.version for entry in (listed(control) if made else ())}
+    return [
+        Outdated(address=f"{item.network}/{item.name}", origin=whence, newest=newest[whence.entry])
+        for item, whence in made
+        if newest.get(whence.entry, 0) > whence.version
+    ]
+
+
+def plan_update(control: Control, address: str, *, overwrite: bool = False) -> Plan:
+    """Plan to replace a processor by the newest version of its entry, with the settings changed since then.
+
+    With `overwrite`, only its name is kept.
+
+    Raises:
+        Refused: it does not come from the library, or a setting was changed both here and in the library.
+    """
+    present = processors.find(control, address)
+    whence = origin(present.spec.library)
+    if whence is None:
+        raise Refused(
+            f"processor {present.name} does not come from the library", remedy="flowctl library ls"
+        )
+    entry = find(control, whence.entry)
+    new = _part(entry, whence, present.spec)
+    if not overwrite:
+        old = _part(find(control, f"{whence.entry}@{whence.version}"), whence, present.spec)
+        # The commit that the plan gave a git source is no change by a user.
+        source = replace(present.spec.source, commit=old.source.commit)
+        is_same = source == old.source != new.source
+        new = _merged(replace(present.spec, source=source) if is_same else present.spec, old, new)
+    new = replace(new, library=str(replace(whence, version=entry.version)))
+    change = network_edits.with_processor_changed(present.spec, new)
+    return network_edits.edit(control, present.network, change)
+
+
+def _part(entry: LibraryEntry, whence: Origin, present: ProcessorSpec) -> ProcessorSpec:
+    """Return the processor of an entry, with the names that it has in the network."""
+    for item in entry.recipe.processors:
+        if item.name == whence.processor:
+            found = _renamed(item, {item.name: present.name})
+            if found.source.kind is present.source.kind is SourceKind.CODE:
+                source = replace(found.source, module=present.source.module)
+                found = replace(found, source=source)
+            return found
+    raise NotFound("processor", f"{whence.processor} in {entry.address}")
+
+
+def _merged(mine: ProcessorSpec, old: ProcessorSpec, new: ProcessorSpec) -> ProcessorSpec:
+    """Return the new version with the fields that were changed in the network.
+
+    Raises:
+        Refused: a field was changed in both.
+    """
+    clashes: list[str] = []
+    values = {
+        name: _merged_value(
+            name, getattr(mine, name), getattr(old, name), getattr(new, name), clashes=clashes
+        )
+        for name in (field.name for field in fields(mine) if field.name not in _OWN)
+    }
+    if scale := values["scale"]:  # the load sets the concurrency
+        values["cpus"] = _within(mine.cpus, scale)
+        clashes = [field for field in clashes if field != "cpus"]
+    if clashes:
+        raise Refused(
+            f"{', '.join(clashes)} of processor {mine.name} changed here and in the library",
+            remedy="--overwrite takes the version of the library and discards the changes here",
+        )
+    return replace(mine, **values)
+
+
+def _merged_value(name: str, here: Any, before: Any, there: Any, *, clashes: list[str]) -> Any:
+    """Return the value that was changed; if both were, add `name` to `clashes`. Mappings merge by key."""
+    if isinstance(here, dict):
+        merged = {
+            key: _merged_value(
+                f"{name}.{key}", here.get(key), before.get(key), there.get(key), clashes=clashes
+            )
+            for key in here | there
+        }
+        return {key: value for key, value in merged.items() if value is not None}
+    if here not in (before, there) and before != there:
+        clashes.append(name)
+    return there if here == before else here

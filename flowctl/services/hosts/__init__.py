@@ -1,0 +1,1 @@
+"""Installing, upgrading and running the daemons, on this host or over SSH."""

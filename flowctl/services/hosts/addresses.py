@@ -1,0 +1,92 @@
+"""The SSH addresses of the hosts that `flowctl host` installed from here."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+import msgspec
+from msgspec import Struct
+
+from flowctl import decoding
+from flowctl.config.settings import Settings
+from flowctl.errors import InvalidInput
+
+FILE = "hosts.json"
+
+
+class Address(Struct, frozen=True, kw_only=True):
+    """The SSH address of a host."""
+
+    address: str
+    """`host`, `user@host` or `user@host:port`; a name of `~/.ssh/config` is a host."""
+    path: str = ""
+    """The installation directory; empty for the default."""
+    key: str = ""
+    python: str = "python3"
+    agent: str = ""
+    """The name of its agent; empty if an earlier version installed it."""
+
+    @property
+    def name(self) -> str:
+        """The address without the user.
+
+        >>> Address(address="root@h1:2222").name
+        'h1:2222'
+        """
+        return self.address.rpartition("@")[2]
+
+    @property
+    def bare(self) -> str:
+        """The name without a port."""
+        return self.name.partition(":")[0]
+
+
+def known(settings: Settings) -> list[Address]:
+    """Return the hosts of this context that were installed from here."""
+    return _read(settings).get(settings.context, [])
+
+
+def meant(settings: Settings, words: Sequence[str]) -> list[Address]:
+    """Return the addresses of hosts: the recorded ones, else as given.
+
+    Raises:
+        InvalidInput: one is given twice, or looks like an SSH option.
+    """
+    on_record = known(settings)
+    found = [resolve(word, on_record) for word in words]
+    names = [address.name for address in found]
+    for address in found:
+        name = address.name
+        if not name or any(text.lstrip("[").startswith("-") for text in (name, address.address)):
+            raise InvalidInput(f'invalid host "{address.address}"', remedy="write USER@HOST")
+        if names.count(name) > 1:
+            raise InvalidInput(f"{name} is given twice")
+    return found
+
+
+def resolve(word: str, on_record: Iterable[Address]) -> Address:
+    """Return the recorded address that a word means, else the word as an address."""
+    for address in on_record:
+        if word in (address.address, address.name, address.bare):
+            return address
+    return Address(address=word)
+
+
+def note(settings: Settings, hosts: Iterable[Address], *, gone: Iterable[str] = ()) -> None:
+    """Record hosts, and remove those with the names in `gone`."""
+    every = _read(settings)
+    kept = {address.name: address for address in every.get(settings.context, [])}
+    kept |= {host.name: host for host in hosts}
+    every[settings.context] = [kept[name] for name in sorted(kept.keys() - set(gone))]
+    settings.paths.make()
+    file = settings.paths.data / FILE
+    aside = file.with_suffix(".new")
+    aside.write_bytes(msgspec.json.encode(every))
+    aside.replace(file)
+
+
+def _read(settings: Settings) -> dict[str, list[Address]]:
+    try:
+        return decoding.decode((settings.paths.data / FILE).read_bytes(), dict[str, list[Address]])
+    except (OSError, msgspec.MsgspecError):
+        return {}

@@ -1,0 +1,303 @@
+"""The daemons that `flowctl host` installed on this machine. These functions run on the host, over SSH.
+
+For root they are systemd services, if systemd is running. Otherwise they are background processes as with
+`flowctl up`, which only the next `flowctl host install` restarts.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import signal
+import socket
+import sys
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+from msgspec import Struct
+
+from flowctl import decoding
+from flowctl.clock import Clock
+from flowctl.config import passwords
+from flowctl.config.credentials import SECRET_KEYS, SERVERS, STORE
+from flowctl.config.settings import Settings, load
+from flowctl.errors import Refused
+from flowctl.planning import host_install
+from flowctl.planning.host_install import HostConfig
+from flowctl.services import waiting
+from flowctl.services.hosts import host_logins, local_daemons, systemd_units
+from flowctl.services.hosts.host_logins import HostFiles, PasswordAnswer, PasswordRequest
+
+KEPT = tuple(Path(f"/var/{place}/flowctl") for place in ("lib", "cache", "log"))
+"""The directories that the daemons write to under systemd."""
+_SERVICE_PASSWORDS = KEPT[0] / "data" / "passwords.json"
+
+
+class Resident(Struct, frozen=True, kw_only=True):
+    """The agent of this machine."""
+
+    agent: str
+    keeper: str
+    """`systemd`, or `nobody` for a background process."""
+    release: str
+    pid: int
+    """0 if it is not running."""
+    sentence: str
+    """Its last status line."""
+    anew: bool = False
+    """Whether it has just been started."""
+    scheduler_error: str = ""
+    """The last words of the scheduler, if the host should run one and does not."""
+
+
+class RemovableFiles(Struct, frozen=True, kw_only=True):
+    """Files that can be removed after the daemons ended, and files that are not from flowctl."""
+
+    ours: tuple[str, ...]
+    others: tuple[str, ...]
+
+
+def settle(clock: Clock) -> Resident:
+    """Activate this release, and run the daemons as configured in its order file.
+
+    Raises:
+        Refused: they cannot be started.
+    """
+    release = Path(sys.prefix).resolve()
+    place = release.parent
+    content = (release / host_install.ORDER).read_bytes()
+    order = decoding.decode(content, HostConfig)
+    before = _order(place)
+    begun = release / "begun"
+    earlier = (place / host_install.CURRENT).resolve()
+    renewed = earlier != release
+    changed = before != order or renewed or begun.exists()
+    changed |= _install_keys(release / host_install.SECRET_KEYS, place)
+    # Write the configuration before the start, so that a failed start can be inspected and repeated.
+    begun.touch()
+    if before:
+        _pass_on_passwords(before, order, _files(order, place).passwords)
+    (release / host_install.ORDER).replace(place / host_install.ORDER)
+    _point(place / host_install.CURRENT, release)
+    if _by_systemd():
+        anew = _start_units(order, changed=changed, scheduled=bool(before and before.scheduler))
+    else:
+        anew = _start_processes(order, place, clock, changed=changed)
+    begun.unlink()
+    _prune(place, {release, earlier})
+    return msgspec.structs.replace(look(), anew=anew)
+
+
+def look() -> Resident:
+    """Return the state of the agent on this machine.
+
+    Raises:
+        Refused: none was installed.
+    """
+    release = Path(sys.prefix).resolve()
+    order = _required_order(release.parent)
+    if _by_systemd():
+        unit = next(
+            unit
+            for unit in systemd_units.status()
+            if unit.name == systemd_units.unit_name("agentd")
+        )
+        pid, sentence = unit.pid, unit.sentence or systemd_units.last_words("agentd")
+    else:
+        members = local_daemons.recorded(_settings(order, release.parent).paths)
+        agent = next((member for member in members if member.program == "agentd"), None)
+        pid = agent.pid if agent and local_daemons.is_alive(agent) else 0
+        sentence = local_daemons.last_words(agent) if agent else "it has never been started"
+    keeper = "systemd" if _by_systemd() else "nobody"
+    name = socket.gethostname()
+    return Resident(
+        agent=name, keeper=keeper, release=release.name, pid=pid, sentence=sentence,
+        scheduler_error=_scheduler_error(order, release.parent) if order.scheduler else "",
+    )  # fmt: skip
+
+
+def _scheduler_error(order: HostConfig, place: Path) -> str:
+    if _by_systemd():
+        name = systemd_units.unit_name("schedulerd")
+        runs = any(unit.name == name and unit.active == "active" for unit in systemd_units.status())
+        return "" if runs else systemd_units.last_words("schedulerd")
+    for member in local_daemons.recorded(_settings(order, place).paths):
+        if member.program == "schedulerd":
+            return "" if local_daemons.is_alive(member) else local_daemons.last_words(member)
+    return "it has never been started"
+
+
+def change_passwords(request: PasswordRequest) -> PasswordAnswer:
+    """Carry out a step of `flowctl host passwd`.
+
+    Raises:
+        Refused: nothing was installed, or the step is impossible.
+    """
+    place = Path(sys.prefix).resolve().parent
+    files = _files(_required_order(place), place)
+    try:
+        return host_logins.run(request, files, _workers(place).values())
+    except OSError as error:
+        raise Refused(f"cannot change {error.filename or place}: {error.strerror}") from error
+
+
+def leave(clock: Clock, *, purge: bool) -> RemovableFiles:
+    """Stop the daemons and all their workers, and return what can be removed."""
+    place = Path(sys.prefix).resolve().parent
+    order = _order(place)
+    ours = [place / host_install.CURRENT, place / host_install.ORDER]
+    if _by_systemd():
+        programs = systemd_units.PROGRAMS if order and order.scheduler else ("agentd",)
+        systemd_units.uninstall((*programs, systemd_units.PODMAN))
+        if not any(unit.installed for unit in systemd_units.status()):
+            ours += [STORE / f"flowctl.{name}" for name in (*SERVERS, SECRET_KEYS)]
+            ours += KEPT if purge else [_SERVICE_PASSWORDS]
+    elif order:
+        paths = _settings(order, place).paths
+        local_daemons.stop(paths, local_daemons.alive(paths), clock)
+        ours.append(paths.passwords)
+    _end_workers(place, clock)
+    ours += [place / host_install.HOME] if purge else []
+    ours += [path for path in place.iterdir() if host_install.is_release(path.name)]
+    others = sorted(str(path) for path in place.iterdir() if path not in ours)
+    return RemovableFiles(ours=tuple(str(our) for our in ours), others=tuple(others))
+
+
+def _install_keys(sent: Path, place: Path) -> bool:
+    """Add keys that decrypt secrets to those of the agent; return whether they are new."""
+    if not sent.exists():
+        return False
+    home = place / host_install.HOME / "data" / "secret.keys"
+    target = STORE / f"flowctl.{SECRET_KEYS}" if _by_systemd() else home
+    known = target.read_text().split() if target.exists() else []
+    keys = dict.fromkeys([*known, *sent.read_text().split()])
+    target.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    _write_private(target, "".join(f"{key}\n" for key in keys))
+    sent.unlink()
+    return len(keys) > len(known)
+
+
+def _files(order: HostConfig, place: Path) -> HostFiles:
+    if _by_systemd():
+        return HostFiles(place, _SERVICE_PASSWORDS, STORE)
+    return HostFiles(place, _settings(order, place).paths.passwords, None)
+
+
+def _pass_on_passwords(before: HostConfig, order: HostConfig, file: Path) -> None:
+    """Give changed passwords to the workers, which are not restarted."""
+    for old, new in ((before.state, order.state), (before.broker, order.broker)):
+        password = passwords.password_of(new)
+        is_same_user = passwords.login_of(old) == passwords.login_of(new) != ""
+        if is_same_user and password != passwords.password_of(old) and file.parent.is_dir():
+            passwords.replace(file, old, password)
+
+
+def _required_order(place: Path) -> HostConfig:
+    order = _order(place)
+    if order is None:
+        raise Refused("flowctl host has installed nothing here", remedy="flowctl host install HOST")
+    return order
+
+
+def _by_systemd() -> bool:
+    return os.geteuid() == 0 and systemd_units.present()
+
+
+def _order(place: Path) -> HostConfig | None:
+    try:
+        return decoding.decode((place / host_install.ORDER).read_bytes(), HostConfig)
+    except (OSError, msgspec.MsgspecError):
+        return None
+
+
+def _start_units(order: HostConfig, *, changed: bool, scheduled: bool) -> bool:
+    STORE.mkdir(mode=0o700, parents=True, exist_ok=True)
+    for name, url in (("state", order.state), ("broker", order.broker)):
+        _write_private(STORE / f"flowctl.{name}", url)
+    programs = systemd_units.PROGRAMS if order.scheduler else ("agentd",)
+    ran = [unit.name for unit in systemd_units.status() if unit.active == "active"]
+    for program in programs:
+        systemd_units.install([program], options=host_install.options(order))
+        if changed and systemd_units.unit_name(program) in ran:
+            systemd_units.restart([program])
+    if scheduled and not order.scheduler:
+        systemd_units.uninstall(["schedulerd"])
+    return changed or systemd_units.unit_name("agentd") not in ran
+
+
+def _write_private(path: Path, text: str) -> None:
+    aside = path.with_suffix(f"{path.suffix}.new")
+    aside.unlink(missing_ok=True)
+    with os.fdopen(os.open(aside, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as file:
+        file.write(text)
+    aside.replace(path)
+
+
+def _start_processes(order: HostConfig, place: Path, clock: Clock, *, changed: bool) -> bool:
+    settings = _settings(order, place)
+    running = local_daemons.alive(settings.paths)
+    if running and not changed and len(running) == len(local_daemons.recorded(settings.paths)):
+        return False
+    local_daemons.stop(settings.paths, running, clock)
+    wanted = local_daemons.StartRequest(
+        agents=(settings.agent,), options=host_install.options(order), scheduler=order.scheduler
+    )
+    local_daemons.start(settings, wanted, detached=True)
+    return True
+
+
+def _settings(order: HostConfig, place: Path) -> Settings:
+    plain = {name: text for name, text in os.environ.items() if not name.startswith("FLOWCTL_")}
+    return load(
+        plain
+        | {
+            "FLOWCTL_HOME": str(place / host_install.HOME),
+            "FLOWCTL_STATE": order.state,
+            "FLOWCTL_BROKER": order.broker,
+        }
+    )
+
+
+def _point(link: Path, release: Path) -> None:
+    aside = link.with_suffix(".new")
+    aside.unlink(missing_ok=True)
+    aside.symlink_to(release.name)
+    aside.replace(link)
+
+
+def _prune(place: Path, kept: set[Path]) -> None:
+    """Remove old releases, except those to keep and those that a worker still runs from."""
+    used = {word for _, words in _processes() for word in words}
+    old = [
+        path for path in place.iterdir() if host_install.is_release(path.name) and path not in kept
+    ]
+    for path in old:
+        if not any(word.startswith(str(path)) for word in used):
+            shutil.rmtree(path)
+
+
+def _end_workers(place: Path, clock: Clock) -> None:
+    """End workers that are still running without their agent, after their running calls."""
+    for pid in _workers(place):
+        with suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGTERM)
+    sentence = "workers finish their running calls"
+    waiting.until(lambda: waiting.ConditionState(not _workers(place), sentence), clock)
+
+
+def _workers(place: Path) -> dict[int, str]:
+    """Return the interpreter of each worker of an installation, by pid."""
+    own = (os.getpid(), os.getppid())
+    return {
+        pid: words[0]
+        for pid, words in _processes()
+        if "agentd.worker" in words and words[0].startswith(f"{place}/") and pid not in own
+    }
+
+
+def _processes() -> Iterator[tuple[int, list[str]]]:
+    for file in Path("/proc").glob("[0-9]*/cmdline"):
+        with suppress(OSError):  # it ended just now
+            yield int(file.parent.name), file.read_bytes().decode(errors="replace").split("\0")

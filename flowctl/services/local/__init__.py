@@ -1,0 +1,1 @@
+"""Runs of a recipe on this machine, from start to end."""

@@ -1,0 +1,259 @@
+"""`flowctl run --local`: runs a recipe in one process, without daemons.
+
+The process runs `agentd.local`, which follows the rules of workers. This module starts it and collects the
+recorded results. The process uses the terminal, or its output is captured into the records of the calls.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from math import inf
+from pathlib import Path
+from typing import IO
+
+from msgspec.structs import replace
+
+from flowctl.errors import FlowError, Refused, TimedOut
+from flowctl.model.calls.messages import Message, Outgoing, Payload
+from flowctl.model.ids import CallId, RunId, new_id
+from flowctl.model.local_run import Ending, LocalRunOrder, SocketInputs, read, write
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.planning.schedule import due_text
+from flowctl.services.calls import replays
+from flowctl.services.control import Control
+from flowctl.services.local import run_recipe
+from flowctl.services.local.run_recipe import RunResults
+from flowctl.services.networks import recipes, sockets
+
+_STDERR = 2
+_POLL = 0.1
+"""Seconds between two looks at a captured run."""
+_GRACE = 5.0
+"""Seconds after the time limit of a captured run until its process is killed."""
+_MOST_PRINTED = 64 << 20
+"""Maximum output of a captured run in bytes."""
+_SHOWN = 64 << 10
+"""Characters of the output that explain why code cannot be loaded."""
+
+
+@dataclass(frozen=True)
+class Capture:
+    """How to run a flow whose output is captured."""
+
+    run_id: RunId
+    calls: int
+    """Maximum number of calls; 0 for any."""
+    cancelled: threading.Event
+    """Ends the run when it is set."""
+    follow: Callable[[], None]
+    """Called a few times a second while the run lasts."""
+
+
+def execute(
+    control: Control,
+    recipe: recipes.Recipe,
+    given: Sequence[SocketInputs],
+    *,
+    timeout: float = 0.0,
+    post_mortem: bool = False,
+    capture: Capture | None = None,
+) -> tuple[RunResults, Ending]:
+    """Run a recipe in one process; return its results and the final messages of the process.
+
+    A run with `capture` that exceeds a limit or is cancelled returns what is recorded so far. Its time
+    limit begins when the code is loaded.
+
+    Raises:
+        Refused: the code of a processor cannot be loaded, or a secret has no value.
+        TimedOut: it did not end in time.
+    """
+    began = control.clock.monotonic()
+    run_recipe.apply(control, recipe)
+    run_id = capture.run_id if capture else RunId(new_id())
+    begin = _begin(control, recipe.spec, given, run_id, is_trial=capture is not None)
+    order = LocalRunOrder(network=recipe.spec.name, begin=begin, post_mortem=post_mortem)
+    if capture:
+        order = replace(order, capture=True, seconds=timeout, calls=capture.calls)
+    ending = _serve(control, order, timeout, capture)
+    if ending.trouble:
+        raise Refused(ending.trouble, remedy=ending.remedy)
+    count = control.store.traffic.run_count(run_id)
+    seconds = control.clock.monotonic() - began
+    return run_recipe.harvest(control, recipe.spec, run_id, count, seconds, given), ending
+
+
+def _begin(
+    control: Control,
+    spec: NetworkSpec,
+    given: Sequence[SocketInputs],
+    run_id: RunId,
+    *,
+    is_trial: bool,
+) -> tuple[Outgoing, ...]:
+    """Return the first messages; in a trial, one within a scatter is its only value."""
+    feeds = run_recipe.feeds(spec, given) or _fires(spec)
+    found = []
+    for feed in feeds:
+        socket = sockets.find(control, f"{spec.name}/{feed.socket}")
+        around = replays.scatters(control, socket) if is_trial else ()
+        schedule = socket.spec.schedule
+        for payload in feed.payloads:
+            message = Message(
+                id=CallId(new_id()),
+                run_id=run_id,
+                body=payload.body,
+                content_type=payload.content_type,
+                argument=payload.argument,
+                sent_at=control.clock.now(),
+                due=due_text(schedule, control.clock.now()) if schedule else "",
+            )
+            message = replays.in_single_scatters(message, around)
+            found.append(Outgoing(queue=socket.queue, message=message))
+    return tuple(found)
+
+
+def _fires(spec: NetworkSpec) -> list[SocketInputs]:
+    """Return one call for each schedule: a recipe with only schedules runs once."""
+    return [
+        SocketInputs(
+            socket=f"{processor.name}.{socket.name}",
+            payloads=(Payload(body=socket.schedule.payload.encode()),),
+        )
+        for processor in spec.processors
+        for socket in processor.sockets
+        if socket.schedule is not None
+    ]
+
+
+def _serve(
+    control: Control, order: LocalRunOrder, timeout: float, capture: Capture | None
+) -> Ending:
+    number, name = tempfile.mkstemp(prefix="local-", dir=control.settings.paths.run)
+    file = Path(name)
+    try:
+        with os.fdopen(number, "wb") as stream:
+            stream.write(write(order))
+        if capture:
+            return _captured(control, file, timeout, capture)
+        status = _wait(control, file, timeout)
+        if status == 130:
+            raise KeyboardInterrupt
+        if status:
+            raise FlowError(_early_end(status), remedy="without --local only that call would fail")
+        return read(file.read_bytes(), Ending)
+    finally:
+        file.unlink()
+
+
+def _early_end(status: int) -> str:
+    how = f"by signal {-status}" if status < 0 else f"with exit code {status}"
+    return f"the code of the flow ended the process {how}"
+
+
+def _captured(control: Control, file: Path, timeout: float, capture: Capture) -> Ending:
+    """Run the process with its output in a file; return its ending, or why it ended early."""
+    own = {"PYTHONUNBUFFERED": "1", "PYTHONBREAKPOINT": "0"}  # there is no terminal for a debugger
+    with tempfile.TemporaryFile(dir=control.settings.paths.run) as printed:
+        process = subprocess.Popen(
+            _command(file), env={**os.environ, **control.settings.environment(), **own},
+            stdin=subprocess.DEVNULL, stdout=printed, stderr=subprocess.STDOUT,
+            start_new_session=True,
+        )  # fmt: skip
+        try:
+            stopped = _watch(control, process, file, printed, timeout, capture)
+        finally:
+            _interrupt(process)
+            with suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)  # with the programs that functions started
+            process.wait()
+        if stopped or process.returncode:
+            is_late = stopped == _late(timeout)
+            return Ending(stopped=stopped or _early_end(process.returncode), is_late=is_late)
+        ending = read(file.read_bytes(), Ending)
+        if ending.trouble:
+            printed.seek(0)
+            shown = printed.read(_SHOWN).decode(errors="replace").rstrip()
+            return replace(ending, trouble=f"{ending.trouble}\n{shown}".rstrip())
+        return ending
+
+
+def _watch(
+    control: Control,
+    process: subprocess.Popen[bytes],
+    file: Path,
+    printed: IO[bytes],
+    timeout: float,
+    capture: Capture,
+) -> str:
+    """Wait until a process ends, or return why it must be killed.
+
+    It empties its file when the code is loaded: packages may have to be installed before.
+    """
+    deadline = inf
+    while process.poll() is None:
+        if timeout and deadline == inf and not file.stat().st_size:
+            deadline = control.clock.monotonic() + timeout + _GRACE
+        if capture.cancelled.wait(_POLL):
+            return "cancelled"
+        capture.follow()
+        if control.clock.monotonic() > deadline:
+            return _late(timeout)
+        if os.fstat(printed.fileno()).st_size > _MOST_PRINTED:
+            return f"stopped because its functions printed more than {_MOST_PRINTED >> 20} MiB"
+    return ""
+
+
+def _late(timeout: float) -> str:
+    return f"stopped after {timeout:g} s, the time limit"
+
+
+def _command(file: Path) -> list[str]:
+    return [sys.executable, "-P", "-m", "agentd.local", str(file)]
+
+
+def _wait(control: Control, file: Path, timeout: float) -> int:
+    """Run the process in the terminal, and return its exit status."""
+    # The output of functions must not be mixed with the results if stdout is redirected.
+    shown = None if sys.stdout.isatty() else _STDERR
+    process = subprocess.Popen(
+        _command(file),
+        env={**os.environ, **control.settings.environment()},
+        stdout=shown,
+    )
+    try:
+        with _without_interrupts():
+            return process.wait(timeout or None)
+    except subprocess.TimeoutExpired:
+        raise TimedOut(f"the flow did not end within {timeout:g} s") from None
+    finally:
+        _interrupt(process)
+        process.kill()
+        process.wait()
+
+
+def _interrupt(process: subprocess.Popen[bytes]) -> None:
+    """Raise an exception in the function that runs, and give it time to clean up."""
+    process.terminate()
+    with suppress(subprocess.TimeoutExpired):
+        process.wait(_GRACE)
+
+
+@contextmanager
+def _without_interrupts() -> Iterator[None]:
+    """Leave Ctrl-C to the debugger or the flow; only the main thread receives it."""
+    if threading.current_thread() is not threading.main_thread():
+        yield
+        return
+    before = signal.signal(signal.SIGINT, signal.SIG_IGN)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGINT, before)

@@ -1,0 +1,348 @@
+"""`flowctl run`: runs a recipe in a private instance until all calls have ended, and collects the results."""
+
+from __future__ import annotations
+
+import io
+import os
+import shutil
+import tempfile
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+from msgspec import Struct, structs
+
+from flowctl.config.contexts import DEFAULT
+from flowctl.config.settings import Settings, load
+from flowctl.errors import InvalidInput, TimedOut
+from flowctl.model.calls.call_queries import CallFilter, RunCount
+from flowctl.model.calls.calls import Call, Result
+from flowctl.model.calls.canvas import COMPLETE, START
+from flowctl.model.calls.messages import Payload
+from flowctl.model.ids import RunId, new_id
+from flowctl.model.local_run import SocketInputs
+from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec
+from flowctl.model.networks.naming import links_networks
+from flowctl.model.states import CallStatus, ProcessorStatus
+from flowctl.recipe.load import canvases
+from flowctl.services import waiting
+from flowctl.services.calls import calls
+from flowctl.services.cluster import health
+from flowctl.services.control import Control, open_control
+from flowctl.services.hosts import local_daemons
+from flowctl.services.hosts.host_limits import usable_cpus
+from flowctl.services.networks import recipes, sockets
+from flowctl.services.queues import queues
+from flowctl.text import texts
+
+NULL = Payload(body=b"null")
+_MOVED = frozenset(
+    f"FLOWCTL_{name}"
+    for name in (
+        "STATE",
+        "BROKER",
+        "DATA",
+        "CONFIG",
+        "LOGS",
+        "RUN",
+        "NETWORK",
+        "SECRET_KEYS",
+        "REQUIRED",
+        "READONLY",
+    )
+) | {"CREDENTIALS_DIRECTORY"}
+"""Environment variables that are about the shared instance, not about a private one."""
+
+
+class Progress(Struct, frozen=True, kw_only=True):
+    """The progress of a run."""
+
+    count: RunCount
+    seeds: int
+    sentence: str
+    """What it waits for before the first call."""
+
+    @property
+    def expected(self) -> int:
+        """The number of calls expected so far."""
+        return max(self.seeds + self.count.outputs, self.count.calls)
+
+
+class RunResults(Struct, frozen=True, kw_only=True):
+    """The results of a run."""
+
+    run_id: str
+    count: RunCount
+    results: dict[str, list[Result]]
+    """Results by socket, for sockets without outgoing plugs, in order of arrival."""
+    failures: tuple[Call, ...]
+    seconds: float
+
+
+@contextmanager
+def private_home(
+    environ: Mapping[str, str] | None = None, *, keep: bool = False
+) -> Iterator[Settings]:
+    """Create a temporary home for a `with` block; `keep` does not delete it."""
+    environ = os.environ if environ is None else environ
+    folder = tempfile.mkdtemp(prefix="flowctl-run-")
+    rest = {key: value for key, value in environ.items() if key not in _MOVED}
+    cache = load(environ).paths.cache
+    try:
+        # Environments are built once and shared: the cache is the person's own.
+        # The private home knows no contexts, whatever the environment or a project chooses.
+        own = {"FLOWCTL_HOME": folder, "FLOWCTL_CACHE": str(cache), "FLOWCTL_CONTEXT": DEFAULT}
+        yield load({**rest, **own})
+    finally:
+        if not keep:
+            shutil.rmtree(folder, ignore_errors=True)
+
+
+def inner_plugs(spec: NetworkSpec) -> tuple[PlugSpec, ...]:
+    """Return the plugs that a private instance has: it contains no other network."""
+    return tuple(plug for plug in spec.plugs if not links_networks(plug))
+
+
+@contextmanager
+def private_control(settings: Settings, name: str) -> Iterator[Control]:
+    """Create the state of a private home, and open it for a `with` block."""
+    settings.paths.make()
+    with open_control(settings, name=name) as control:
+        control.store.migrate()
+        yield control
+
+
+def sources(spec: NetworkSpec) -> list[str]:
+    """Return the start sockets, which have no incoming plugs; without inputs they receive null."""
+    fed = {plug.target for plug in inner_plugs(spec)} | canvases.called(spec.processors)
+    fed |= {
+        f"{processor_spec.name}.{COMPLETE}"
+        for processor_spec in spec.processors
+        if processor_spec.canvas
+    }
+    return [
+        name
+        for processor in spec.processors
+        for socket in processor.sockets
+        if (name := f"{processor.name}.{socket.name}") not in fed and socket.schedule is None
+    ]
+
+
+def sinks(spec: NetworkSpec, given: Sequence[SocketInputs] = ()) -> list[str]:
+    """Return the sockets without outgoing plugs.
+
+    Sockets that only canvases call are not included; a canvas reports its result once, at its end.
+    """
+    plugs = inner_plugs(spec)
+    fed = {feed.socket for feed in given} | {plug.target for plug in plugs}
+    feeding = {plug.source for plug in plugs if plug.kind is PlugKind.RESULT}
+    patterns = [processor_spec.name for processor_spec in spec.processors if processor_spec.canvas]
+    fed |= {f"{name}.{COMPLETE}" for name in patterns if f"{name}.{START}" in fed}
+    feeding |= canvases.called(spec.processors) - fed
+    feeding |= {f"{name}.{START}" for name in patterns}
+    return [
+        name
+        for processor in spec.processors
+        for socket in processor.sockets
+        if (name := f"{processor.name}.{socket.name}") not in feeding
+    ]
+
+
+def feeds(spec: NetworkSpec, given: Sequence[SocketInputs]) -> list[SocketInputs]:
+    """Return the initial inputs: the given ones, else null for every start socket.
+
+    Raises:
+        InvalidInput: no input is given and the recipe has no start socket.
+    """
+    if given:
+        return list(given)
+    found = sources(spec)
+    if not found and not _schedules(spec):
+        raise InvalidInput(
+            f"no start socket: every socket of {spec.name} receives from another one",
+            remedy="select the start with --input SOCKET=JSON",
+        )
+    return [SocketInputs(socket=name, payloads=(NULL,)) for name in found]
+
+
+def _schedules(spec: NetworkSpec) -> bool:
+    return any(socket.schedule for item in spec.processors for socket in item.sockets)
+
+
+def apply(control: Control, recipe: recipes.Recipe) -> None:
+    """Apply a recipe to a private instance, without its plugs to other networks.
+
+    Missing secrets are taken from environment variables.
+
+    Raises:
+        Refused: the variable of a secret is not set.
+    """
+    spec = structs.replace(recipe.spec, plugs=inner_plugs(recipe.spec))
+    recipe = structs.replace(recipe, spec=spec)
+    if any(processor.secrets() for processor in recipe.spec.processors):
+        from flowctl.services.access import secret_values  # loads `cryptography`
+
+        # A secret belongs to a network, and must be there before the first executor starts.
+        bare = recipes.Recipe(spec=NetworkSpec(name=recipe.spec.name), source=recipe.source)
+        if not any(known.name == bare.spec.name for known in control.store.flows.networks()):
+            recipes.apply(control, recipes.plan(control, bare))
+        secret_values.provide(control, recipe.spec, os.environ)
+    recipes.apply(control, recipes.plan(control, recipe))
+
+
+def execute(
+    control: Control,
+    recipe: recipes.Recipe,
+    given: Sequence[SocketInputs],
+    *,
+    timeout: float = 0.0,
+    on_progress: Callable[[Progress], None] = lambda _progress: None,
+) -> RunResults:
+    """Apply a recipe, send its inputs, wait until all calls ended, and return the results.
+
+    Raises:
+        Refused: a processor cannot run; the message tells why.
+        TimedOut: not all calls ended in time.
+    """
+    began = control.clock.monotonic()
+    apply(control, recipe)
+    begun = feeds(recipe.spec, given)
+    run_id = RunId(new_id())
+    seeds = sum(len(feed.payloads) for feed in begun)
+    for feed in begun:
+        target = sockets.find(control, f"{recipe.spec.name}/{feed.socket}")
+        calls.send(control, target, feed.payloads, run_id=run_id)
+    count = _await_end_of_run(control, recipe.spec, run_id, seeds, timeout, on_progress)
+    seconds = control.clock.monotonic() - began
+    return harvest(control, recipe.spec, run_id, count, seconds, given)
+
+
+def _await_end_of_run(
+    control: Control,
+    spec: NetworkSpec,
+    run_id: RunId,
+    seeds: int,
+    timeout: float,
+    on_progress: Callable[[Progress], None],
+) -> RunCount:
+    last: list[RunCount] = []
+
+    def look() -> waiting.ConditionState:
+        count = control.store.traffic.run_count(run_id)
+        last[:] = [count]
+        sentence = _standing(control, spec, count)
+        on_progress(Progress(count=count, seeds=seeds, sentence=sentence))
+        state = waiting.ConditionState(bool(seeds) and count.is_quiet(seeds), sentence)
+        return state if state.done or count.running else _with_consumers(control, spec, state)
+
+    try:
+        waiting.until(look, control.clock, timeout=timeout, longest=0.25)
+    except TimedOut:
+        if seeds:
+            raise
+    return last[0]
+
+
+def _with_consumers(
+    control: Control, spec: NetworkSpec, state: waiting.ConditionState
+) -> waiting.ConditionState:
+    """Return the state of a run, with the obstacle if a message waits for a processor that cannot run."""
+    flows = control.store.flows
+    names = [item.queue for item in flows.sockets(spec.name)]
+    names += [item.queue for item in flows.plugs(spec.name)]
+    stalled = waiting.ConditionState(False, "the run cannot end")
+    found = (
+        health.with_consumer(control, name, stalled) for name in queues.waiting(control, names)
+    )
+    return next((item for item in found if item.is_blocked), state)
+
+
+def _standing(control: Control, spec: NetworkSpec, count: RunCount) -> str:
+    """Return the state of a run; raise an error if a processor cannot run."""
+    found = control.store.flows.processors(spec.name)
+    for processor in found:
+        health.refuse_broken(processor)
+    slow = [item for item in found if item.status is not ProcessorStatus.RUNNING]
+    if slow and not count.calls:
+        return f"{slow[0].name} is {slow[0].status}"
+    return f"{count.calls} calls ended, {count.running} running"
+
+
+def harvest(
+    control: Control,
+    spec: NetworkSpec,
+    run_id: RunId,
+    count: RunCount,
+    seconds: float,
+    given: Sequence[SocketInputs] = (),
+) -> RunResults:
+    """Return the recorded results of a run that has ended."""
+    ends = sinks(spec, given)
+    results: dict[str, list[Result]] = {name: [] for name in ends}
+    for call, result in control.store.traffic.results_of(run_id, ends):
+        results.setdefault(call.socket, []).append(result)
+    failures, _ = control.store.traffic.calls(
+        CallFilter(run_id=run_id, status=(CallStatus.FAILED,), limit=20, ascending=True)
+    )
+    return RunResults(
+        run_id=run_id,
+        count=count,
+        results={name: found for name, found in results.items() if found},
+        failures=tuple(failures),
+        seconds=seconds,
+    )
+
+
+def needed_slots(spec: NetworkSpec) -> int:
+    """Return the number of slots for a recipe that has the machine for itself.
+
+    All processors need slots, or the flow would stall; most of them are idle most of the time.
+    """
+    wanted = sum(item.scale.max if item.scale else item.cpus for item in spec.processors)
+    return max(wanted, usable_cpus())
+
+
+@contextmanager
+def running_daemons(settings: Settings, control: Control, *, cpus: int) -> Iterator[Control]:
+    """Run a scheduler and one agent that offers `cpus` for a `with` block."""
+    members = local_daemons.start(
+        settings, local_daemons.StartRequest(agents=("local",), cpus=cpus), detached=False
+    )
+    force = False
+    try:
+        local_daemons.await_ready(control, members)
+        yield control
+    except BaseException:
+        # Results of calls that still run are not used, so do not wait for them.
+        force = True
+        raise
+    finally:
+        local_daemons.stop(settings.paths, members, control.clock, force=force)
+
+
+def read_feed(text: str, *, stdin: Callable[[], bytes]) -> SocketInputs:
+    """Read `SOCKET=JSON`, `SOCKET=@FILE` or `SOCKET=-`; `=@FILE` ending in .jsonl contains one call per line.
+
+    Raises:
+        InvalidInput: it is none of these, or the file cannot be read.
+    """
+    socket, equals, value = text.partition("=")
+    if not equals or not socket:
+        raise InvalidInput(
+            f'invalid input "{text}"', remedy="write SOCKET=JSON, SOCKET=@FILE or SOCKET=-"
+        )
+    if value == "-":
+        return SocketInputs(socket=socket, payloads=(calls.json_payload(stdin()),))
+    if not value.startswith("@"):
+        return SocketInputs(socket=socket, payloads=(calls.json_payload(value),))
+    file = Path(value[1:])
+    try:
+        content = file.read_bytes()
+    except OSError as error:
+        raise InvalidInput(f"cannot read {file}: {error.strerror}") from error
+    if file.suffix != ".jsonl":
+        return SocketInputs(socket=socket, payloads=(calls.json_payload(content),))
+    lines = (line.encode() for line in texts.lines(io.BytesIO(content), str(file)))
+    return SocketInputs(
+        socket=socket, payloads=tuple(calls.line_payloads(lines, calls.json_payload))
+    )

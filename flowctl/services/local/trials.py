@@ -1,0 +1,166 @@
+"""Trial runs: run a network or a draft on this machine, and return what each call received, printed and returned.
+
+The functions run as with `flowctl run --local`. Queues and records of the cluster are only read, to find inputs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from threading import Event
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from flowctl.errors import StateDenied
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.inputs import Input
+from flowctl.model.calls.messages import Payload
+from flowctl.model.ids import RunId, new_id
+from flowctl.model.local_run import SocketInputs, Trial
+from flowctl.model.networks.flow import NetworkSpec, Track
+from flowctl.model.summaries import CallRecords
+from flowctl.services.calls import calls, queued, replays
+from flowctl.services.calls.typed_inputs import with_arguments
+from flowctl.services.control import Control
+from flowctl.services.local import local, run_recipe
+from flowctl.services.local.local import Capture
+from flowctl.services.networks.recipes import Recipe
+from flowctl.services.queues import queues
+
+TIME_LIMIT = 60.0
+"""Seconds that a trial run may take."""
+MOST_CALLS = 500
+"""Maximum number of calls of a trial run."""
+_LISTED = 20
+"""Maximum number of calls, and of messages of each queue, that are offered as inputs."""
+
+
+class KnownInput(Struct, frozen=True, kw_only=True):
+    """The input of a recorded call or a queued message."""
+
+    id: str
+    status: str
+    """That of the call; `queued` for a message."""
+    payload: Payload
+
+
+def run(
+    spec: NetworkSpec,
+    given: Sequence[SocketInputs],
+    *,
+    environ: Mapping[str, str] | None = None,
+    seconds: float = TIME_LIMIT,
+    cancelled: Event | None = None,
+    show: Callable[[Trial], None] = lambda _trial: None,
+) -> Trial:
+    """Run a network in a temporary home, and return what its calls did until it ended or was stopped.
+
+    `cancelled` ends it when it is set. `show` receives what is known, repeatedly while it runs.
+
+    Raises:
+        Refused: the code of a processor cannot be loaded, or a secret has no value.
+    """
+    recorded = tuple(replace(processor, track=Track.ALL) for processor in spec.processors)
+    recipe = Recipe(spec=replace(spec, processors=recorded), source="trial run")
+    known: tuple[CallRecords, ...] = ()
+    with (
+        run_recipe.private_home(environ) as settings,
+        run_recipe.private_control(settings, "trial run") as control,
+    ):
+
+        def follow() -> None:
+            nonlocal known
+            if (found := _records(control, run_id, known)) != known:
+                known = found
+                show(Trial(calls=found))
+
+        run_id = RunId(new_id())
+        capture = Capture(run_id, MOST_CALLS, cancelled or Event(), follow)
+        fitted = [
+            replace(
+                feed,
+                payloads=tuple(with_arguments(spec, feed.socket, known) for known in feed.payloads),
+            )
+            for feed in given
+        ]
+        _, ending = local.execute(control, recipe, fitted, timeout=seconds, capture=capture)
+        return Trial(calls=_records(control, run_id, known), ending=ending)
+
+
+def _records(
+    control: Control, run_id: str, known: Sequence[CallRecords]
+) -> tuple[CallRecords, ...]:
+    """Return the calls of a run with their values and output, the oldest first.
+
+    Only those that are not `known` in their present state are read.
+    """
+    before = {(records.call.id, records.call.status): records for records in known}
+    found = []
+    for listed in control.store.traffic.run(run_id):
+        records = before.get((listed.id, listed.status))
+        if records is None:
+            call = control.store.traffic.call(listed.id)
+            values = queued.payloads(control, call)
+            records = CallRecords(call, *values, sent=(), again=(), events=())
+        found.append(records)
+    return tuple(found)
+
+
+def input_of(control: Control, name: str) -> SocketInputs:
+    """Return the input of a recorded call or a queued message, for the same socket.
+
+    Raises:
+        NotFound: there is no such call.
+        Refused: its input is not recorded.
+    """
+    found = queued.find(control, name)
+    given = found.given or replays.given(control, found.call)
+    return SocketInputs(socket=found.call.socket, payloads=(_payload(found.call, given),))
+
+
+def _payload(call: Call, given: Input) -> Payload:
+    """Return the input of a call; that of a recorded join contains all arguments."""
+    is_waiting = call.received_at is None
+    argument = call.argument if is_waiting else ""
+    return Payload(body=given.body, content_type=given.content_type, argument=argument)
+
+
+def known_inputs(control: Control, network: str, socket: str) -> list[KnownInput]:
+    """Return the inputs of messages that wait for a socket, and of its latest calls."""
+    flows = control.store.flows
+    places = [(known.queue, "") for known in flows.sockets(network) if known.name == socket]
+    places += [
+        (plug.queue, plug.spec.argument)
+        for plug in flows.plugs(network)
+        if plug.spec.target == socket and not plug.spec.gather
+    ]
+    waiting = [found for place in places for found in _waiting(control, *place)]
+    return [*waiting, *_recorded(control, network, socket)]
+
+
+def _waiting(control: Control, queue: str, argument: str) -> list[KnownInput]:
+    return [
+        KnownInput(
+            id=message.id,
+            status="queued",
+            payload=Payload(
+                body=message.body,
+                content_type=message.content_type,
+                argument=message.argument or argument,
+            ),
+        )
+        for message in queues.peek(control, queue, limit=_LISTED)
+    ]
+
+
+def _recorded(control: Control, network: str, socket: str) -> list[KnownInput]:
+    wanted = CallFilter(network=network, socket=socket, limit=_LISTED)
+    found = []
+    for call in calls.page(control, wanted)[0]:
+        with suppress(StateDenied):  # an account may not be allowed to read payloads
+            if given := control.store.traffic.input(call.id):
+                payload = _payload(call, given)
+                found.append(KnownInput(id=call.id, status=call.status, payload=payload))
+    return found

@@ -1,0 +1,1 @@
+"""Reading the logs of daemons, workers and calls, on this host and on others."""

@@ -1,0 +1,364 @@
+"""The logs of daemons and workers and the output of functions on this machine, merged by time.
+
+Daemons write one line of JSON for each record. Other lines (a crash, a stray print) get the time of the
+previous record, so that tracebacks stay together.
+"""
+
+from __future__ import annotations
+
+import heapq
+import json
+import os
+import re
+import threading
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from datetime import UTC, datetime, timedelta
+from operator import attrgetter
+from pathlib import Path
+from typing import IO
+from urllib.parse import unquote
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from flowctl.errors import InvalidInput, NotFound
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Call
+from flowctl.model.networks.naming import nearest
+from flowctl.services.control import Control
+from flowctl.text.formatting import first_of
+from flowctl.text.terminal_text import settled, without_sequences
+
+MOST_BYTES = 4_000_000
+"""The number of bytes read from the end of each file."""
+_MOST_CALLS = 500
+_LONG = timedelta(days=1)
+"""The maximum duration of calls whose output is found by their end time."""
+_PAUSE = 0.5
+_DAEMONS = ("agentd", "schedulerd")
+_EARLIEST = datetime.min.replace(tzinfo=UTC)
+_AT = attrgetter("at")
+_OWN = frozenset({"at", "level", "logger", "message", "traceback"})
+
+
+class Line(Struct, frozen=True, kw_only=True):
+    """One line of some log; its text has no control sequences."""
+
+    at: datetime
+    source: str
+    """`schedulerd`, `agentd-NAME`, a worker's name, or `processor.socket` of a call."""
+    level: str
+    text: str
+    call_id: str = ""
+
+
+def in_order(lines: Iterable[Line]) -> list[Line]:
+    """Return lines by time; those of one moment stay in the order in which they were written."""
+    return sorted(lines, key=_AT)
+
+
+class Filter(Struct, frozen=True, kw_only=True):
+    """A filter of log lines."""
+
+    names: tuple[str, ...] = ()
+    """Parts of the name of the source; empty for any."""
+    since: datetime | None = None
+    until: datetime | None = None
+    grep: str = ""
+    """A regular expression."""
+    network: str = ""
+    """Only workers of this network; daemons log about all networks."""
+    only_workers: bool = False
+    """Whether logs of daemons are excluded; the database sets it for accounts limited to networks."""
+
+
+def read(
+    control: Control, wanted: Filter, limit: int = 0, others: Sequence[Line] = ()
+) -> list[Line]:
+    """Return lines oldest first; with `limit` only the newest ones.
+
+    `others` are already filtered lines of other hosts.
+
+    Raises:
+        InvalidInput: the expression cannot be read.
+    """
+    matches = matcher(wanted)
+    streams = [*_tails(control.settings.paths.logs, wanted), list(others)]
+    told = {line.call_id for lines in streams for line in lines}
+    streams.append([line for line in _printed(control, wanted) if line.call_id not in told])
+    streams = [[line for line in lines if matches(line)] for lines in streams]
+    lines = list(heapq.merge(*map(in_order, streams), key=_AT))
+    return lines[-limit:] if limit else lines
+
+
+def permitted(control: Control, wanted: Filter) -> Filter:
+    """Return a filter for the logs of one network if the user is limited to some.
+
+    Raises:
+        NotFound: the filter is for a network that is not visible.
+        InvalidInput: there are several, and none is selected.
+    """
+    if not control.networks:
+        return wanted
+    network = wanted.network or control.settings.network
+    if not network:
+        raise InvalidInput(
+            f"there are several networks: {first_of(control.networks)}", remedy="add -n NETWORK"
+        )
+    if network not in control.networks:
+        raise NotFound("network", network)
+    return replace(wanted, network=network)
+
+
+def visible(control: Control, lines: Iterable[Line]) -> list[Line]:
+    """Return the lines that the user may read: daemons log about all networks."""
+    return [
+        line
+        for line in lines
+        if not control.networks or line.call_id or network_of(line.source) in control.networks
+    ]
+
+
+def follow(
+    control: Control, wanted: Filter, others: Callable[[], Sequence[Line]] = tuple
+) -> Iterator[list[Line]]:
+    """Yield batches of new lines without end; `others` returns those of other hosts."""
+    matches = matcher(wanted)
+    folder = control.settings.paths.logs
+    offsets = {file: file.stat().st_size for file in files(folder, wanted)}
+    seen: dict[str, None] = {}
+    since = control.clock.now()
+    never = threading.Event()
+    while True:
+        found = files(folder, wanted)
+        fresh = [line for file in found for line in _grown(file, offsets, wanted)]
+        fresh += others()
+        seen.update(dict.fromkeys(line.call_id for line in fresh if line.call_id))
+        printed = _printed(control, Filter(names=wanted.names, since=since))
+        fresh += [line for line in printed if line.call_id not in seen]
+        seen.update(dict.fromkeys(line.call_id for line in fresh if line.call_id))
+        if batch := in_order(line for line in fresh if matches(line)):
+            yield batch
+        since = max(since, control.clock.now() - timedelta(seconds=30))
+        never.wait(_PAUSE)
+
+
+def files(folder: Path, wanted: Filter) -> list[Path]:
+    """Return the logs in a folder that a filter includes: those of daemons, and of workers of its network."""
+    workers = [
+        file
+        for file in (folder / "workers").glob("*.log")
+        if wanted.network in ("", network_of(source_of(file)))
+    ]
+    return sorted([*([] if wanted.only_workers else folder.glob("*.log")), *workers])
+
+
+def network_of(worker: str) -> str:
+    """Return the network in the name of a worker.
+
+    >>> network_of("vm.example.org.shop.parse.worker.1")
+    'shop'
+    """
+    return worker.rsplit(".", 4)[1] if worker.count(".") >= 4 else ""
+
+
+def source_of(file: Path) -> str:
+    """Return the source name of a log file."""
+    return unquote(file.stem)
+
+
+def _tails(folder: Path, wanted: Filter) -> Iterator[list[Line]]:
+    for file in files(folder, wanted):
+        if _may_tell(source_of(file), wanted.names):
+            yield _telling(_tail(file), wanted.names)
+
+
+def _tail(file: Path) -> list[Line]:
+    try:
+        with file.open("rb") as stream:
+            size = stream.seek(0, 2)
+            stream.seek(max(0, size - MOST_BYTES))
+            text = stream.read().decode(errors="replace")
+            changed = _changed_at(stream)
+    except OSError:
+        return []
+    return parse(source_of(file), text, _first_moment(text) or changed)
+
+
+def _changed_at(stream: IO[bytes]) -> datetime:
+    return datetime.fromtimestamp(os.fstat(stream.fileno()).st_mtime, UTC)
+
+
+def _first_moment(text: str) -> datetime | None:
+    records = (record for raw in text.splitlines() if (record := _record(raw)))
+    first = next(records, None)
+    return _moment(first.get("at"), _EARLIEST) if first else None
+
+
+def _grown(file: Path, offsets: dict[Path, int], wanted: Filter) -> list[Line]:
+    if not _may_tell(source_of(file), wanted.names):
+        return []
+    try:
+        with file.open("rb") as stream:
+            size = stream.seek(0, 2)
+            begin = offsets.get(file, 0)
+            # A log that shrank was cut: read it from its beginning.
+            begin = stream.seek(begin if begin <= size else 0)
+            raw = stream.read()
+            whole = raw.rfind(b"\n") + 1  # what is being written at this moment comes the next time
+            text = raw[:whole].decode(errors="replace")
+            offsets[file] = begin + whole
+            changed = _changed_at(stream)
+    except OSError:
+        return []
+    lines = parse(source_of(file), text, _first_moment(text) or changed)
+    return _telling(lines, wanted.names)
+
+
+def parse(source: str, text: str, at: datetime = _EARLIEST) -> list[Line]:
+    """Return the lines of a log with their moments; `at` is that of lines before the first record."""
+    level, found = "info", []
+    for raw in text.splitlines():
+        record = _record(raw)
+        if record is None:
+            found.append(Line(at=at, source=source, level=level, text=without_sequences(raw)))
+            continue
+        at, level = _moment(record.get("at"), at), str(record.get("level", "info"))
+        if "stream" in record:
+            found.append(_print_of(record, at, source))
+            continue
+        rest = {key: value for key, value in record.items() if key not in _OWN}
+        more = " ".join(f"{key}={value}" for key, value in rest.items())
+        texts = [
+            f"{record['message']} {more}".rstrip(),
+            *str(record.get("traceback") or "").splitlines(),
+        ]
+        found += [
+            Line(at=at, source=source, level=level, text=without_sequences(item)) for item in texts
+        ]
+    return found
+
+
+def _print_of(record: dict[str, object], at: datetime, source: str) -> Line:
+    """Return the output of functions that workers logged immediately."""
+    return Line(
+        at=at,
+        source=str(record.get("socket") or source),
+        level="print",
+        text=without_sequences(str(record["message"])),
+        call_id=str(record.get("call") or ""),
+    )
+
+
+def _record(raw: str) -> dict[str, object] | None:
+    if not raw.startswith("{"):
+        return None
+    try:
+        value = json.loads(raw)
+    except ValueError:
+        return None
+    return value if isinstance(value, dict) and "message" in value else None
+
+
+def _moment(text: object, before: datetime) -> datetime:
+    try:
+        return datetime.fromisoformat(str(text)).astimezone(UTC)
+    except ValueError:
+        return before
+
+
+def _printed(control: Control, wanted: Filter) -> Iterator[Line]:
+    """Return the recorded output of functions, with the end time of their calls."""
+    # Filters of calls go by when they were received, which may be long before their end.
+    begin = wanted.since - _LONG if wanted.since else None
+    found, _ = control.store.traffic.calls(
+        CallFilter(network=control.settings.network, since=begin, limit=_MOST_CALLS, most=0)
+    )
+    for listed in found:
+        ended = listed.finished_at
+        if ended is None or (wanted.since is not None and ended < wanted.since):
+            continue
+        if _is_named(f"{listed.socket} {listed.worker}", wanted.names):
+            yield from _output(control.store.traffic.call(listed.id))
+
+
+def _output(call: Call) -> list[Line]:
+    at = call.finished_at or _EARLIEST
+    return [
+        Line(at=at, source=call.socket, level="print", text=text, call_id=call.id)
+        for text in settled(call.output).splitlines()
+    ]
+
+
+def _is_named(source: str, names: Sequence[str]) -> bool:
+    """Return whether a text contains one of these names as a whole word; true without names.
+
+    >>> _is_named("vm.shop.parse.worker.1", ["parse"]), _is_named("vm.shop.parse.worker.1", ["par"])
+    (True, False)
+    """
+    return not names or any(re.search(rf"(?<!\w){re.escape(name)}(?!\w)", source) for name in names)
+
+
+def _may_tell(source: str, names: Sequence[str]) -> bool:
+    """Return whether a log may contain lines about these names; daemons log about all objects.
+
+    The log of a worker contains the output of all sockets of its processor.
+    """
+    owners = [name.rpartition(".")[0] for name in names if "." in name]
+    return source.startswith(_DAEMONS) or _is_named(source, [*names, *owners])
+
+
+def _telling(lines: list[Line], names: Sequence[str]) -> list[Line]:
+    """Return the lines from or about one of these names."""
+    return [line for line in lines if _is_named(f"{line.source} {line.text}", names)]
+
+
+def missing(control: Control, names: Sequence[str], found: Sequence[Line]) -> NotFound | None:
+    """Return an error for a name without an object and without lines, else None.
+
+    Deleted objects may have lines, so these are searched first.
+    """
+    told = [f"{line.source} {line.text}" for line in found]
+    unmatched = [name for name in names if not any(_is_named(text, [name]) for text in told)]
+    known = _known(control) if unmatched else []
+    for name in unmatched:
+        if not any(_is_named(other, [name]) for other in known):
+            near = nearest(name, known)
+            return NotFound("log", name, near=near, remedy="flowctl ls processors, or flowctl logs")
+    return None
+
+
+def _known(control: Control) -> list[str]:
+    """Return the names that lines may be about."""
+    flows, fleet, network = control.store.flows, control.store.fleet, control.settings.network
+    return [
+        *(processor.name for processor in flows.processors(network)),
+        *(socket.name for socket in flows.sockets(network)),
+        *(agent.name for agent in fleet.agents()),
+        *(agent.node for agent in fleet.agents()),
+        *(worker.name for worker in fleet.workers(network)),
+        *_DAEMONS,
+    ]
+
+
+class _Matcher:
+    def __init__(self, wanted: Filter, pattern: re.Pattern[str] | None) -> None:
+        self.since, self.until, self.pattern = wanted.since, wanted.until, pattern
+
+    def __call__(self, line: Line) -> bool:
+        is_within = self.since is None or line.at >= self.since
+        is_within = is_within and (self.until is None or line.at <= self.until)
+        return is_within and (self.pattern is None or bool(self.pattern.search(line.text)))
+
+
+def matcher(wanted: Filter) -> _Matcher:
+    """Return a function that tests the time and the text of a line.
+
+    Raises:
+        InvalidInput: the expression cannot be read.
+    """
+    try:
+        pattern = re.compile(wanted.grep) if wanted.grep else None
+    except re.error as error:
+        raise InvalidInput(f"--grep {wanted.grep!r}: {error}") from error
+    return _Matcher(wanted, pattern)

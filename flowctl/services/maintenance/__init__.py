@@ -1,0 +1,1 @@
+"""Administration of an installation: backups, the database, diagnosis and incident reports."""

@@ -1,0 +1,126 @@
+"""When the certificates of the connections to the database and the broker expire.
+
+Only certificates that are verified count: an expired one ends the connection. Those of the servers are read
+with a TLS handshake, those of this client from their files.
+"""
+
+from __future__ import annotations
+
+import socket
+import ssl
+import struct
+from collections.abc import Iterator
+from datetime import datetime
+from itertools import chain
+from pathlib import Path
+from urllib.parse import parse_qsl, unquote, urlsplit
+
+from msgspec import Struct
+
+from flowctl.config.addresses import nodes_of
+from flowctl.config.settings import Settings
+
+PATIENCE = 5.0
+"""Seconds for a server to respond."""
+_REQUEST_TLS = struct.pack(">II", 8, 80877103)
+"""The message with which clients of Postgres begin TLS."""
+_VERIFIED = ("verify-ca", "verify-full")
+
+
+class Certificate(Struct, frozen=True):
+    """A certificate that a connection needs."""
+
+    name: str
+    """Whose it is, and which connection needs it."""
+    expires_at: datetime
+
+
+def in_use(settings: Settings) -> list[Certificate]:
+    """Return the certificates of this host's connections; those of unreachable servers are omitted."""
+    found: list[Certificate] = []
+    if settings.state.startswith("postgres"):
+        found += chain.from_iterable(map(_of_database, nodes_of(settings.state)))
+    if settings.broker.startswith("amqps:"):
+        found += chain.from_iterable(map(_of_broker, nodes_of(settings.broker)))
+    # Of several nodes, the certificate that expires first.
+    first = {item.name: item for item in sorted(found, key=lambda item: item.expires_at)[::-1]}
+    return [first[name] for name in dict.fromkeys(item.name for item in found)]
+
+
+def _of_database(url: str) -> Iterator[Certificate]:
+    parts = urlsplit(url)
+    options = dict(parse_qsl(parts.query))
+    own, key = options.get("sslcert", ""), options.get("sslkey")
+    if own:
+        yield from _of_file("database", own)
+    host = options.get("host", unquote(parts.hostname or ""))
+    mode = options.get("sslmode", "")
+    is_verified = mode in _VERIFIED or (mode == "require" and "sslrootcert" in options)
+    is_one = "," not in host + options.get("port", "")  # the options may list several servers
+    if is_verified and is_one and host and not host.startswith("/"):
+        context = ssl.create_default_context()
+        if own:
+            _load(context, own, key)
+        port = int(options.get("port") or parts.port or 5432)
+        yield from _of_server("database", host, port, context, first=_REQUEST_TLS)
+
+
+def _of_broker(url: str) -> Iterator[Certificate]:
+    from flowctl.broker.rabbit.address import parameters_of, tls_files
+
+    is_verified, own = tls_files(url)
+    if own:
+        yield from _of_file("broker", own[0])
+    parameters = parameters_of(url, "flowctl doctor")
+    if is_verified and parameters.ssl_options is not None:
+        tls = parameters.ssl_options
+        yield from _of_server(
+            "broker", parameters.host, parameters.port, tls.context, name=tls.server_hostname
+        )
+
+
+def _load(context: ssl.SSLContext, certificate: str, key: str | None) -> None:
+    try:
+        # An empty password: without one, OpenSSL asks for that of an encrypted key on the terminal.
+        context.load_cert_chain(certificate, key, "")
+    except OSError:
+        return  # most servers show their certificate first
+
+
+def _of_file(owner: str, file: str) -> Iterator[Certificate]:
+    from cryptography.x509 import load_pem_x509_certificate
+
+    try:
+        found = load_pem_x509_certificate(Path(file).read_bytes())
+    except (OSError, ValueError):
+        return  # the connection reports it
+    yield Certificate(f"client certificate for the {owner}", found.not_valid_after_utc)
+
+
+def _of_server(
+    owner: str,
+    host: str,
+    port: int,
+    context: ssl.SSLContext,
+    *,
+    first: bytes = b"",
+    name: str | None = None,
+) -> Iterator[Certificate]:
+    """Read the certificate of a server; `name` is the one to request, if it is not that of the host."""
+    from cryptography.x509 import load_der_x509_certificate
+
+    # The certificate is only read: an expired one must not end the handshake.
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    try:
+        with socket.create_connection((host, port), PATIENCE) as plain:
+            if first:
+                plain.sendall(first)
+                if plain.recv(1) != b"S":
+                    return
+            with context.wrap_socket(plain, server_hostname=name or host) as encrypted:
+                content = encrypted.getpeercert(binary_form=True)
+        if content:
+            found = load_der_x509_certificate(content)
+            yield Certificate(f"certificate of the {owner}", found.not_valid_after_utc)
+    except (OSError, ValueError):
+        return  # the connection reports it

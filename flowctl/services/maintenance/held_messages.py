@@ -1,0 +1,125 @@
+"""Completes a backup with the messages that workers had received while RabbitMQ's queues were read.
+
+A message that a reading missed was held by a worker. When the workers are asked afterwards, it is in one of
+these states:
+
+- acknowledged: its call is in the database;
+- still held: the worker stores a copy;
+- returned to its queue: the worker reports its ID, and the queue is read again;
+- unknown, because the worker has ended: its queues are read again.
+
+A worker answers the present request before it receives its first message, so none ends unnoticed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+
+from flowctl.errors import TimedOut
+from flowctl.model.calls.held_messages import HeldReport
+from flowctl.model.cluster.reports import process_name
+from flowctl.services.control import Control
+from flowctl.services.waiting import ConditionState, until
+from flowctl.text.formatting import plural
+
+ANSWER = 120.0
+"""Seconds to wait for workers; longer than a worker that died with its agent counts as running."""
+PATIENCE = 900.0
+"""Seconds after which queues are not read again."""
+RETURNED_WITHIN = 1.0
+"""Seconds after which a message that a worker has returned is ready in its queue."""
+
+
+class WorkerSurvey:
+    """Asks all workers for their messages, as often as needed."""
+
+    def __init__(self, control: Control, report: Callable[[str], object]) -> None:
+        self._control, self._report = control, report
+        self._queues: dict[str, tuple[str, ...]] = {}
+        """The queues of each process that answered the last request."""
+
+    def ask(self) -> tuple[dict[str, str], set[str]]:
+        """Have all workers store their messages, and return what happened since the last request.
+
+        That is the queue by ID of returned messages, and the queues to which unknown ones may have returned.
+
+        Raises:
+            TimedOut: a worker does not answer.
+        """
+        self._report("asking workers for their messages")
+        late = self._control.store.held_requests.ask_workers()
+        answers = self._answers()
+        known = self._queues | {answer.process: answer.queues for answer in late}
+        self._queues = {answer.process: answer.queues for answer in answers}
+        unknown = {queue for ended in known.keys() - self._queues.keys() for queue in known[ended]}
+        returned: dict[str, str] = {}
+        for answer in (*late, *answers):
+            returned |= answer.returned
+            if not answer.is_complete:
+                unknown.update(answer.queues)
+        return returned, unknown
+
+    def have_all_answered(self) -> bool:
+        """Return whether all workers answered the last request: those of the first release do not."""
+        workers = self._control.store.fleet.workers()
+        return all(process_name(worker.name, worker.pid) in self._queues for worker in workers)
+
+    def complete(
+        self,
+        queues: Collection[str],
+        read: Callable[[Collection[str]], None],
+        is_copied: Callable[[str], bool],
+    ) -> None:
+        """Read queues again until no message can be missing; they were read once since the last `ask`.
+
+        Raises:
+            TimedOut: a worker does not answer, or workers keep ending or returning the same messages.
+        """
+        unsure, missing = set(queues), dict[str, str]()
+
+        def look() -> ConditionState:
+            nonlocal unsure, missing
+            returned, unknown = self.ask()
+            # Other messages arrived after the backup began, or are in it.
+            suspect = {
+                name for name, queue in returned.items() if queue in unsure or name in missing
+            }
+            unsure = unknown & {*unsure, *missing.values()}
+            missing = {name: returned[name] for name in suspect if not is_copied(name)}
+            if again := sorted({*unsure, *missing.values()}):
+                self._pause()
+                read(again)
+            return ConditionState(
+                not again,
+                f"the backup is incomplete: workers keep ending or returning messages of {', '.join(again)}",
+                "see `flowctl status`; stop their processors, and repeat the backup",
+            )
+
+        until(look, self._control.clock, timeout=PATIENCE)
+
+    def _pause(self) -> None:
+        clock = self._control.clock
+        end = clock.monotonic() + RETURNED_WITHIN
+        until(lambda: ConditionState(clock.monotonic() >= end, ""), clock)
+
+    def _answers(self) -> list[HeldReport]:
+        store, answers = self._control.store, list[HeldReport]()
+        silent: list[str] = []
+
+        def look() -> ConditionState:
+            nonlocal silent
+            answers.extend(store.held_requests.take_reports())
+            left = store.traffic.processes() - {answer.process for answer in answers}
+            silent = sorted(process.rpartition(":")[0] for process in left)
+            if silent:
+                self._report(f"waiting for {plural(len(silent), 'worker')}")
+            return ConditionState(not silent, "")
+
+        try:
+            until(look, self._control.clock, timeout=ANSWER)
+        except TimedOut as error:
+            raise TimedOut(
+                f"the backup is incomplete: no answer within {ANSWER:g} s from {', '.join(silent)}",
+                remedy="see `flowctl status`; restart or stop the processor, and repeat the backup",
+            ) from error
+        return answers

@@ -1,0 +1,92 @@
+"""Removal of unused container images by the agents of all hosts, on request.
+
+Agents remove an image after a week without use. Every account may send requests to agents, so they only
+list the images, unless there is an order for the request among the retention times, which only
+administrators can write.
+"""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+from flowctl.model.cluster.retention import Age
+from flowctl.model.ids import new_id
+from flowctl.model.states import AgentStatus
+from flowctl.services import agent_questions
+from flowctl.services.agent_questions import Question
+from flowctl.services.control import Control
+
+KIND = "images"
+LEAST_AGE = 2 * 3600.0
+"""Seconds for which unused images are kept: agents that share a host mark those they need each hour,
+and an environment may still be built with one."""
+PATIENCE = 60.0
+"""Seconds to wait for the agents, which remove the images meanwhile."""
+_ANSWERING = frozenset({AgentStatus.RUNNING, AgentStatus.DRAINING})
+
+
+class Answer(Struct, frozen=True, kw_only=True):
+    """The answer of one agent."""
+
+    agent: str
+    place: str = ""
+    """Equal for agents that share their files."""
+    images: tuple[str, ...] | None = None
+    """IDs of images; None in the reports of earlier versions, which do not know the question."""
+
+
+class Unused(Struct, frozen=True, kw_only=True):
+    """The answers of all agents."""
+
+    count: int = 0
+    silent: tuple[str, ...] = ()
+    """Agents that did not answer in time, or cannot."""
+
+
+def agents(control: Control) -> set[str]:
+    """Return the running agents whose hosts have a container engine."""
+    return {
+        agent.name
+        for agent in control.store.fleet.agents()
+        if agent.status in _ANSWERING and agent.resources.container_engine
+    }
+
+
+def collect(control: Control, age: float, *, is_dry_run: bool = False) -> Unused:
+    """Have all agents remove the images that flowctl pulled and their hosts did not use for `age` seconds.
+
+    With `is_dry_run` they only count them.
+
+    Raises:
+        Denied: the user may not do this on all hosts.
+    """
+    asked = agents(control)
+    if not asked:
+        return Unused()
+    age = max(age, LEAST_AGE)
+    request, question = new_id(), Question(images_unused_for=age)
+    if not is_dry_run:
+        control.may_write()
+        order = Age(kind=_order(request), seconds=age, who=control.who or "unknown")
+        control.store.retention.say(order)
+    try:
+        answers = agent_questions.ask(
+            control, question, asked, Answer, patience=PATIENCE, question_id=request
+        )
+    finally:
+        if not is_dry_run:
+            control.store.retention.take_back(_order(request))
+    known = [answer for answer in answers if answer.images is not None]
+    found = {(answer.place, image) for answer in known for image in answer.images or ()}
+    silent = asked - {answer.agent for answer in known}
+    return Unused(count=len(found), silent=tuple(sorted(silent)))
+
+
+def ordered_age(control: Control, request: str) -> float:
+    """Return the age of the images to remove; 0 if no administrator has ordered it for this request."""
+    ages = {age.kind: age.seconds for age in control.store.retention.ages()}
+    return ages.get(_order(request), 0.0)
+
+
+def _order(request: str) -> str:
+    return f"{KIND} {request}"

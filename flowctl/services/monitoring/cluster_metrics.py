@@ -1,0 +1,197 @@
+"""The metrics of the whole cluster, for Prometheus.
+
+There is one series for each existing object and alert, and a fixed number for each processor: none for calls,
+runs or errors, whose number is unbounded.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import accumulate
+
+from prometheus_client.core import (
+    CounterMetricFamily,
+    GaugeMetricFamily,
+    HistogramMetricFamily,
+    Metric,
+)
+from prometheus_client.registry import Collector
+
+from flowctl.errors import BrokerUnavailable
+from flowctl.model.calls.call_totals import MICROSECONDS, OUTCOMES, RANGES, Totals
+from flowctl.model.cluster.fleet import Agent, Worker
+from flowctl.model.networks.flow import Processor, Track
+from flowctl.model.states import GONE, AgentStatus, CallStatus
+from flowctl.planning.desired_concurrency import target_concurrency
+from flowctl.services.cluster import fleet
+from flowctl.services.control import Control
+from flowctl.services.queues import queue_contents, queues
+
+_RECORDED = {Track.ALL: OUTCOMES, Track.ERRORS: OUTCOMES[1:], Track.NONE: ()}
+"""The outcomes that are recorded, and therefore counted."""
+_PROCESSOR = ("network", "processor")
+_QUEUE = (*_PROCESSOR, "queue")
+_AGENT = ("agent",)
+_Rows = Iterable[tuple[Sequence[str], float]]
+
+
+class ClusterMetrics(Collector):
+    """Reads the metrics of the objects that a user may see."""
+
+    def __init__(self, control: Control) -> None:
+        self._control = control
+
+    def collect(self) -> Iterator[Metric]:
+        """Yield all metrics.
+
+        Raises:
+            StateUnavailable: the database does not answer.
+        """
+        control = self._control
+        processors = control.store.flows.processors()
+        yield from _calls(processors, control.store.call_totals.read())
+        yield from _processors(processors, control.store.fleet.workers())
+        yield from _queues(control)
+        yield _gauge(
+            "alert_active",
+            "Active alerts of flowctl",
+            ("rule", "severity", "kind", "network", "object"),
+            (
+                ((alert.rule, alert.severity, alert.kind, alert.network, alert.object), 1)
+                for alert in control.store.alerts.list()
+            ),
+        )
+        leader = fleet.leader(control)
+        # The rest of the name changes with each process
+        names = [leader.holder.partition("#")[0]] if leader else []
+        yield _gauge("scheduler_leaders", "Schedulers that lead: 1 or 0", (), [((), len(names))])
+        yield _gauge(
+            "scheduler_leading",
+            "The scheduler that leads",
+            ("scheduler",),
+            (((name,), 1) for name in names),
+        )
+        yield from _agents(control.store.fleet.agents())
+
+
+def _gauge(name: str, text: str, labels: Sequence[str], rows: _Rows) -> Metric:
+    family = GaugeMetricFamily(f"flowctl_{name}", text, labels=labels)
+    for values, number in rows:
+        family.add_metric(values, number)
+    return family
+
+
+def _calls(processors: Iterable[Processor], totals: Totals) -> Iterator[Metric]:
+    ended = CounterMetricFamily(
+        "flowctl_calls", "Calls that ended, by outcome", labels=(*_PROCESSOR, "outcome")
+    )
+    retries = CounterMetricFamily(
+        "flowctl_call_retries", "Failed attempts that were repeated", labels=_PROCESSOR
+    )
+    durations = HistogramMetricFamily(
+        "flowctl_call_duration_seconds", "Duration of calls that ended", labels=_PROCESSOR
+    )
+    for processor in processors:
+        place, outcomes = (processor.network, processor.name), _RECORDED[processor.spec.track]
+        found = totals.get(place, Counter())
+        for outcome in outcomes:
+            ended.add_metric((*place, outcome), found[outcome])
+        retries.add_metric(place, found[CallStatus.RETRYING])
+        if outcomes == OUTCOMES:
+            counts = accumulate(found[name] for name in RANGES)
+            buckets = list(zip(RANGES, counts, strict=True))
+            durations.add_metric(place, buckets, found[MICROSECONDS] / 1e6)
+    yield from (ended, retries, durations)
+
+
+def _processors(processors: Sequence[Processor], workers: Iterable[Worker]) -> Iterator[Metric]:
+    busy: Counter[tuple[str, str]] = Counter()
+    memory: Counter[tuple[str, str]] = Counter()
+    for worker in workers:
+        busy[worker.network, worker.processor] += worker.busy
+        memory[worker.network, worker.processor] += worker.memory
+    figures: tuple[tuple[str, str, Callable[[Processor], float]], ...] = (
+        ("desired_concurrency", "Calls that are to run at the same time", target_concurrency),
+        (
+            "concurrency",
+            "Calls that can run at the same time now",
+            lambda found: found.running_cpus,
+        ),
+        ("busy_executors", "Executors that run a call", lambda found: busy[_place(found)]),
+        ("memory_bytes", "Memory of the workers", lambda found: memory[_place(found)]),
+        ("failing", "Whether it cannot start", lambda found: int(bool(found.error))),
+    )
+    for name, text, read in figures:
+        rows = ((_place(found), read(found)) for found in processors)
+        yield _gauge(f"processor_{name}", text, _PROCESSOR, rows)
+
+
+def _place(processor: Processor) -> tuple[str, str]:
+    return processor.network, processor.name
+
+
+def _queues(control: Control) -> Iterator[Metric]:
+    rows = queues.rows_of(control)
+    try:
+        depths = queue_contents.depths(control, [row.name for row in rows])
+    except BrokerUnavailable:
+        depths = None
+    yield _gauge("broker_up", "Whether the broker answers", (), [((), int(depths is not None))])
+    known = [
+        ((row.network, row.reader, row.name), depths[row.name], row.role == "dead")
+        for row in rows
+        if depths and row.name in depths
+    ]
+    live = [(values, depth) for values, depth, is_dead in known if not is_dead]
+    waiting = ((values, depth.ready) for values, depth in live)
+    yield _gauge("queue_messages", "Messages that wait in a queue", _QUEUE, waiting)
+    delayed = ((values, depth.delayed) for values, depth in live)
+    text = "Messages that wait for a delay or a retry"
+    yield _gauge("queue_delayed_messages", text, _QUEUE, delayed)
+    # RabbitMQ reports only the deliveries to the process that asks
+    if control.settings.broker.startswith("embedded:"):
+        unacked = ((values, depth.unacked) for values, depth in live)
+        text = "Messages that a worker has received and not acknowledged yet"
+        yield _gauge("queue_unacknowledged_messages", text, _QUEUE, unacked)
+    letters = ((values, depth.ready) for values, depth, is_dead in known if is_dead)
+    yield _gauge("queue_dead_letters", "Messages of failed calls", _QUEUE, letters)
+
+
+def _agents(agents: Sequence[Agent]) -> Iterator[Metric]:
+    alive = [agent for agent in agents if agent.status not in GONE]
+    yield _gauge(
+        "agent_up",
+        "Whether an agent sends heartbeats; agents that were stopped are omitted",
+        _AGENT,
+        (
+            ((agent.name,), int(agent.status not in (AgentStatus.SUSPECT, AgentStatus.LOST)))
+            for agent in agents
+            if agent.status is not AgentStatus.STOPPED
+        ),
+    )
+    figures: tuple[tuple[str, str, Callable[[Agent], float]], ...] = (
+        ("slots", "Calls that the agent can run at the same time", lambda agent: agent.cpus),
+        ("cpu_usage_ratio", "Usage of all cores", lambda agent: agent.resources.cpu_percent / 100),
+        ("load1", "Load average of one minute", lambda agent: agent.resources.load),
+        ("memory_size_bytes", "Memory of the host", lambda agent: agent.resources.memory_total),
+        (
+            "memory_available_bytes",
+            "Available memory of the host",
+            lambda agent: agent.resources.memory_available,
+        ),
+        (
+            "disk_size_bytes",
+            "Size of the file system with the data of the agent",
+            lambda agent: agent.resources.disk_total,
+        ),
+        (
+            "disk_free_bytes",
+            "Free space of this file system",
+            lambda agent: agent.resources.disk_free,
+        ),
+    )
+    for name, text, read in figures:
+        yield _gauge(
+            f"agent_{name}", text, _AGENT, (((agent.name,), read(agent)) for agent in alive)
+        )

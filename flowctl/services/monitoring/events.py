@@ -1,0 +1,51 @@
+"""Recorded events."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from datetime import datetime
+from typing import Any
+
+from msgspec import Struct
+
+from flowctl.model.calls.calls import Event
+from flowctl.services.control import Control
+from flowctl.services.object_names import scope
+
+
+class EventQuery(Struct, frozen=True, kw_only=True):
+    """A filter of events; empty means any."""
+
+    kind: str = ""
+    object: str = ""
+    network: str = ""
+    since: datetime | None = None
+
+
+def newest(control: Control, which: EventQuery, limit: int = 100) -> list[Event]:
+    """Return the newest events, oldest of them first."""
+    return _listed(control, which, limit=limit, newest=True)
+
+
+def after(control: Control, which: EventQuery, last: int, limit: int = 500) -> Sequence[Event]:
+    """Return the events recorded after the one with id `last`."""
+    return _listed(control, which, since_id=last, limit=limit)
+
+
+def pages(control: Control, which: EventQuery, rows: int = 500) -> Iterator[Sequence[Event]]:
+    """Yield all present events in pages, oldest first."""
+    end = max((event.id for event in newest(control, which, 1)), default=0)
+    last = 0
+    while last < end and (found := after(control, which, last, rows)):
+        last = found[-1].id
+        yield [event for event in found if event.id <= end]
+
+
+def _listed(control: Control, which: EventQuery, **page: Any) -> list[Event]:
+    return control.store.events.list(
+        kind=which.kind,
+        object=which.object,
+        network=scope(control, which.network),
+        since=which.since,
+        **page,
+    )

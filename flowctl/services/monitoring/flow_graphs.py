@@ -1,0 +1,348 @@
+"""Graphs of networks with their current numbers.
+
+Depths come from the broker, throughput from the recorded calls, and trends from the samples of the
+scheduler. Numbers without measurements are unknown.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from functools import cached_property
+from typing import TypeVar
+
+from flowctl.broker.base import Depth
+from flowctl.errors import BrokerUnavailable, InvalidInput, NotFound
+from flowctl.graph.bottleneck import Limit, PlugRate, ProcessorLoad, limiting
+from flowctl.graph.build import Graph, VertexKind, around, build
+from flowctl.graph.live import Overlay, PlugLive, ProcessorLive
+from flowctl.model.calls.call_queries import InputRate
+from flowctl.model.calls.canvas import START, Step, nodes
+from flowctl.model.cluster.fleet import Worker
+from flowctl.model.cluster.reports import Sample
+from flowctl.model.networks.flow import Plug, Processor, Socket, Topology, Track
+from flowctl.model.networks.limits import RateScope
+from flowctl.model.networks.naming import nearest
+from flowctl.model.states import CallStatus, Desired
+from flowctl.model.summaries import Trend
+from flowctl.planning.desired_concurrency import target_concurrency
+from flowctl.recipe.syntax import expression
+from flowctl.services.control import Control
+from flowctl.services.monitoring.folded_graphs import folded, totals
+
+T = TypeVar("T")
+K = TypeVar("K", bound=Hashable)
+SPAN = 20.0
+"""The time range of rates in seconds; shorter for a flow that has just started."""
+UNCHANGED = timedelta(seconds=90)
+"""Maximum age of a sample: the scheduler repeats unchanged ones every minute, or later under load."""
+_STEADY = 0.02
+"""A queue is steady if it changes by less than this part of its throughput."""
+_DONE = frozenset({CallStatus.FINISHED, CallStatus.FAILED, CallStatus.JOINED})
+
+
+@dataclass(frozen=True)
+class GraphSelection:
+    """The part of a network to draw, and its level of detail."""
+
+    grain: VertexKind = VertexKind.PROCESSOR
+    rows: bool = False
+    focus: str = ""
+    hops: int = 1
+
+
+def graph(topology: Topology, wanted: GraphSelection) -> Graph:
+    """Return the graph of a network, or of the surroundings of one vertex.
+
+    A network that is used as a processor is one vertex.
+
+    Raises:
+        NotFound: there is no such vertex.
+    """
+    topology = folded(topology)
+    whole = build(topology, wanted.grain, rows=wanted.rows, calls=_called(topology))
+    if not wanted.focus:
+        return whole
+    if wanted.hops < 0:
+        raise InvalidInput("the number of hops must be 0 or more")
+    names = [vertex.name for vertex in whole.vertices]
+    near = [v.name for v in whole.vertices if wanted.focus in (v.name, v.processor)]
+    if not near:
+        raise NotFound(wanted.grain, wanted.focus, near=nearest(wanted.focus, names))
+    return around(whole, near, wanted.hops)
+
+
+def _called(topology: Topology) -> dict[str, list[str]]:
+    """Return the sockets that each canvas of a network calls, by its first socket."""
+    mine = f"{topology.network.name}/"
+    return {
+        f"{processor.name}.{START}": [
+            node.socket.removeprefix(mine)
+            for _, node in nodes(expression.read(processor.spec.canvas))
+            if isinstance(node, Step)
+        ]
+        for processor in topology.processors
+        if processor.spec.canvas
+    }
+
+
+@dataclass(frozen=True)
+class Reading:
+    """The numbers of a network at one moment."""
+
+    overlay: Overlay
+    limit: Limit | None
+    broker: bool
+    """Whether the broker responded; otherwise depths are unknown."""
+    sockets: Mapping[str, PlugLive]
+    """The numbers of the queues of direct calls, by socket."""
+
+
+def measure(control: Control, topology: Topology) -> Reading:
+    """Return the current numbers."""
+    name, now = topology.network.name, control.clock.now()
+    since = now - timedelta(seconds=SPAN)
+    meter = Meter(
+        topology=topology,
+        paces=control.store.traffic.pace(name, since),
+        depths=_depths(control, topology),
+        before=depths_at(queue_samples(control, name, since), since),
+        workers=control.store.fleet.workers(network=name),
+        now=now,
+    )
+    return meter.read()
+
+
+def _depths(control: Control, topology: Topology) -> Mapping[str, Depth] | None:
+    names = [socket.queue for socket in topology.sockets]
+    names += [plug.queue for plug in topology.plugs]
+    try:
+        found = control.broker.depth(names) if names else {}
+    except BrokerUnavailable:
+        return None
+    return {name: found.get(name, Depth()) for name in names}
+
+
+Recorded = Mapping[str, Mapping[str, Sequence[Sample]]]
+"""The samples of each object by metric, the oldest first."""
+
+
+def queue_samples(
+    control: Control, network: str, since: datetime, until: datetime | None = None
+) -> Recorded:
+    """Return the recorded depths of the queues of a network from a moment on.
+
+    A value that stays the same is sampled only once in `UNCHANGED`, so earlier samples are included.
+    """
+    found: dict[str, dict[str, list[Sample]]] = {}
+    for metric in ("ready", "unacked"):
+        for sample in control.store.scheduling.samples(
+            "queue", "", metric, since - UNCHANGED, until
+        ):
+            if sample.object.startswith(f"{network}."):
+                found.setdefault(sample.object, {}).setdefault(metric, []).append(sample)
+    return found
+
+
+def depths_at(recorded: Recorded, moment: datetime) -> dict[str, tuple[datetime, float]]:
+    """Return the depth of each queue at a moment, or at its first sample after it."""
+    return {queue: _depth_at(moment, list(parts.values())) for queue, parts in recorded.items()}
+
+
+def _depth_at(since: datetime, series: Sequence[Sequence[Sample]]) -> tuple[datetime, float]:
+    """Return the sum of several series at the first moment since `since` at which all are known."""
+    at = max(since, *(samples[0].at for samples in series))
+    return at, sum(
+        [sample.value for sample in samples if sample.at <= at][-1] for samples in series
+    )
+
+
+@dataclass(frozen=True)
+class Meter:
+    """The data that was read, and numbers derived from it."""
+
+    topology: Topology
+    paces: Sequence[InputRate]
+    depths: Mapping[str, Depth] | None
+    """The queues whose depth is known; None if the broker did not respond."""
+    before: Mapping[str, tuple[datetime, float]]
+    workers: Sequence[Worker]
+    now: datetime
+    has_calls: bool = True
+    """Whether calls of this time are still recorded."""
+
+    def read(self) -> Reading:
+        """Return the overlay and the bottleneck."""
+        plugs = {plug.name: self._plug(plug) for plug in self.topology.plugs}
+        stages = [self._stage(processor, plugs) for processor in self.topology.processors]
+        limit = limiting(stages, self._flows(plugs))
+        processors = {
+            stage.name: self._processor(processor, stage, limit)
+            for processor, stage in zip(self.topology.processors, stages, strict=True)
+        }
+        processors |= totals(self.topology, processors)
+        overlay = Overlay(plugs=plugs, processors=processors)
+        sockets = {socket.name: self._socket(socket) for socket in self.topology.sockets}
+        return Reading(overlay, limit, self.depths is not None, sockets)
+
+    def _plug(self, plug: Plug) -> PlugLive:
+        counted = self._is_counted(plug.spec.target)
+        leaving = self._rate(self._came.get(plug.name, ())) if counted else None
+        return self._live(plug.queue, leaving, plug.spec.queue.max_length)
+
+    def _socket(self, socket: Socket) -> PlugLive:
+        counted = self._is_counted(socket.name)
+        leaving = self._rate(self._direct.get(socket.name, ())) if counted else None
+        return self._live(socket.queue, leaving, socket.spec.queue.max_length)
+
+    def _live(self, queue: str, leaving: float | None, limit: int) -> PlugLive:
+        depth, change = self._depth(queue), self._change(queue)
+        return PlugLive(
+            depth=depth,
+            in_rate=None if leaving is None else max(0.0, leaving + change),
+            out_rate=leaving,
+            trend=_trend(change, leaving or 0.0),
+            limit=limit,
+        )
+
+    @cached_property
+    def _span(self) -> float:
+        """Return the measured time in seconds, without the time before the first call."""
+        begun = [pace.first - timedelta(seconds=pace.seconds / pace.calls) for pace in self.paces]
+        seconds = (self.now - min(begun)).total_seconds() if begun else SPAN
+        return min(SPAN, max(1.0, seconds))
+
+    def _is_counted(self, socket: str) -> bool:
+        """Return whether every call of a socket is recorded."""
+        return self.has_calls and socket.partition(".")[0] in self._tracked
+
+    @cached_property
+    def _tracked(self) -> frozenset[str]:
+        return frozenset(p.name for p in self.topology.processors if p.spec.track is Track.ALL)
+
+    # By what they are about, so that a network of a thousand processors is read in one pass.
+
+    @cached_property
+    def _ran(self) -> dict[str, list[InputRate]]:
+        """The calls of each processor."""
+        return grouped(self.paces, lambda pace: _owner(pace.socket))
+
+    @cached_property
+    def _came(self) -> dict[str, list[InputRate]]:
+        """The calls that came over each plug."""
+        return grouped(self.paces, lambda pace: pace.plug)
+
+    @cached_property
+    def _direct(self) -> dict[str, list[InputRate]]:
+        """The calls that came over no plug of this network, by socket."""
+        own = {plug.name for plug in self.topology.plugs}
+        sent = [pace for pace in self.paces if pace.plug not in own]
+        return grouped(sent, lambda pace: pace.socket)
+
+    @cached_property
+    def _entries(self) -> dict[str, list[Socket]]:
+        return grouped(self.topology.sockets, lambda socket: socket.processor)
+
+    @cached_property
+    def _inbound(self) -> dict[str, list[Plug]]:
+        return grouped(self.topology.plugs, lambda plug: _owner(plug.spec.target))
+
+    @cached_property
+    def _serving(self) -> dict[str, list[Worker]]:
+        return grouped(self.workers, lambda worker: worker.processor)
+
+    def _rate(self, paces: Sequence[InputRate]) -> float:
+        return sum(pace.calls for pace in paces if pace.status in _DONE) / self._span
+
+    def _depth(self, queue: str) -> int | None:
+        held = self.depths.get(queue) if self.depths else None
+        return held.ready + held.unacked if held else None
+
+    def _change(self, queue: str) -> float:
+        """Return the growth of a queue per second; 0 if unknown."""
+        depth = self._depth(queue)
+        at, held = self.before.get(queue, (self.now, 0.0))
+        seconds = (self.now - at).total_seconds()
+        return (depth - held) / seconds if depth is not None and seconds >= 1 else 0.0
+
+    def _stage(self, processor: Processor, plugs: Mapping[str, PlugLive]) -> ProcessorLoad:
+        name = processor.name
+        entries = self._entries.get(name, ())
+        carried = self._inbound.get(name, ())
+        sent = [pace for socket in entries for pace in self._direct.get(socket.name, ())]
+        direct = sum(self._change(socket.queue) for socket in entries)
+        waiting = sum(self._depth(socket.queue) or 0 for socket in entries)
+        return ProcessorLoad(
+            name=name,
+            cpus=processor.running_cpus,
+            utilisation=self._utilisation(processor),
+            done=self._rate(self._ran.get(name, ())),
+            direct=max(0.0, direct + self._rate(sent)),
+            depth=waiting + sum(plugs[plug.name].depth or 0 for plug in carried),
+            serves=processor.spec.enabled and processor.requested_status is Desired.RUNNING,
+            rate=self._allowed(processor),
+        )
+
+    def _allowed(self, processor: Processor) -> float:
+        """Return the calls a second that the rate limit of a processor allows; 0 without one."""
+        rate = processor.spec.rate
+        if rate is None:
+            return 0.0
+        workers = len(self._serving.get(processor.name, ())) or 1
+        return rate.calls / rate.per * (workers if rate.scope is RateScope.WORKER else 1)
+
+    def _utilisation(self, processor: Processor) -> float | None:
+        """Return the utilisation of a processor, from the duration of its calls or the state of its workers."""
+        ran = self._ran.get(processor.name, ())
+        if processor.running_cpus and sum(pace.calls for pace in ran) >= 10:
+            spent = sum(pace.seconds for pace in ran)
+            return min(1.0, spent / (self._span * processor.running_cpus))
+        mine = self._serving.get(processor.name, ())
+        executors = sum(worker.executors for worker in mine)
+        # Executors that are being replaced finish their calls, and are busy but not counted.
+        return min(1.0, sum(worker.busy for worker in mine) / executors) if executors else None
+
+    def _flows(self, plugs: Mapping[str, PlugLive]) -> list[PlugRate]:
+        return [
+            PlugRate(
+                source=_owner(plug.spec.source),
+                target=_owner(plug.spec.target),
+                rate=plugs[plug.name].in_rate or 0.0,
+            )
+            for plug in self.topology.plugs
+        ]
+
+    def _processor(
+        self, processor: Processor, stage: ProcessorLoad, limit: Limit | None
+    ) -> ProcessorLive:
+        ran = self._ran.get(processor.name, ())
+        failed = [pace.calls for pace in ran if pace.status is CallStatus.FAILED]
+        return ProcessorLive(
+            wanted=target_concurrency(processor),
+            running=processor.running_cpus,
+            utilisation=stage.utilisation,
+            failures=sum(failed),
+            status=str(processor.status),
+            limiting=limit.reason if limit and limit.processor == processor.name else "",
+            lock=processor.lock.sentence if processor.lock else "",
+        )
+
+
+def grouped(things: Iterable[T], key: Callable[[T], K]) -> dict[K, list[T]]:
+    """Return things by what `key` says of each."""
+    found: dict[K, list[T]] = {}
+    for thing in things:
+        found.setdefault(key(thing), []).append(thing)
+    return found
+
+
+def _owner(socket: str) -> str:
+    """Return the processor of a socket."""
+    return socket.partition(".")[0]
+
+
+def _trend(change: float, leaving: float) -> Trend:
+    if abs(change) <= max(_STEADY * leaving, 0.05):
+        return Trend.STEADY
+    return Trend.GROWING if change > 0 else Trend.SHRINKING

@@ -1,0 +1,38 @@
+"""Hosts with their resources, workers and recent CPU usage."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from flowctl.model.networks.reservations import Offer
+from flowctl.model.states import DeploymentStatus
+from flowctl.model.summaries import HostRow
+from flowctl.services.cluster import fleet, reserved
+from flowctl.services.control import Control
+from flowctl.services.monitoring import metrics
+
+_POINTS = 45
+_ENDED = frozenset({DeploymentStatus.STOPPED, DeploymentStatus.LOST})
+
+
+def listed(control: Control) -> list[HostRow]:
+    """Return a row for each host."""
+    nodes = {node.name: node.hostname for node in fleet.nodes(control)}
+    workers = Counter(worker.agent for worker in control.store.fleet.workers())
+    given: Counter[str] = Counter()
+    for deployment in control.store.fleet.deployments():
+        if deployment.status not in _ENDED:
+            given[deployment.agent] += deployment.cpus
+    agents = fleet.agents(control)
+    unreserved = reserved.unreserved(control, agents)
+    return [
+        HostRow(
+            agent=agent,
+            hostname=nodes.get(agent.node, ""),
+            workers=workers[agent.name],
+            given=given[agent.name],
+            cpu=metrics.recent_cpu(control, agent.name, _POINTS),
+            unreserved=unreserved.get(agent.name, Offer()),
+        )
+        for agent in agents
+    ]

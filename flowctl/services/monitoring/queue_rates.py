@@ -1,0 +1,80 @@
+"""Queues with their depths, rates and the time until they are empty or full."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from flowctl.graph.live import PlugLive
+from flowctl.model.networks.flow import Topology
+from flowctl.model.networks.naming import with_queue
+from flowctl.model.summaries import QueueRates, QueueRow, Trend
+from flowctl.services.control import Control
+from flowctl.services.monitoring import blocked_messages, flow_graphs
+from flowctl.services.networks import networks
+from flowctl.services.object_names import scope
+from flowctl.services.queues import queues
+
+Measured = Sequence[tuple[Topology, flow_graphs.Reading]]
+"""Networks with their current numbers."""
+
+
+def measured(control: Control, network: str = "") -> Measured:
+    """Return the current numbers of a network, or of all."""
+    chosen = scope(control, network)
+    names = [found.name for found in control.store.flows.networks() if chosen in ("", found.name)]
+    found = [networks.topology(control, name) for name in names]
+    return [(topology, flow_graphs.measure(control, topology)) for topology in found]
+
+
+def listed(
+    control: Control, network: str = "", numbers: Measured | None = None
+) -> list[QueueRates]:
+    """Return the queues of a network, or of all, with their rates; `numbers` avoids a second measurement."""
+    live = _live(measured(control, network) if numbers is None else numbers)
+    rows = blocked_messages.explained(
+        control, queues.listed(control, network), scope(control, network)
+    )
+    return [_level(row, live.get(row.name)) for row in rows]
+
+
+def _live(numbers: Measured) -> Mapping[str, PlugLive]:
+    """Return the rates of each queue by name."""
+    found: dict[str, PlugLive] = {}
+    for topology, reading in numbers:
+        found |= {
+            plug.queue: reading.overlay.plugs[plug.name] for plug in with_queue(topology.plugs)
+        }
+        found |= {socket.queue: reading.sockets[socket.name] for socket in topology.sockets}
+    return found
+
+
+def _level(row: QueueRow, live: PlugLive | None) -> QueueRates:
+    moving = live is not None and bool(live.in_rate or live.out_rate or live.depth)
+    if live is None or not moving:
+        return QueueRates(
+            row.name, row.network, row.role, row.owner, row.ready, row.unacked, row.consumers,
+            reason=row.reason, target=row.target, delayed=row.delayed,
+        )  # fmt: skip
+    return QueueRates(
+        row.name, row.network, row.role, row.owner, row.ready, row.unacked, row.consumers,
+        in_rate=live.in_rate, out_rate=live.out_rate,
+        trend=str(live.trend if live.in_rate is not None and live.depth else Trend.STEADY),
+        seconds=until(live.depth, live.in_rate, live.out_rate, live.limit), limit=live.limit,
+        reason=row.reason, target=row.target, delayed=row.delayed,
+    )  # fmt: skip
+
+
+def until(
+    depth: int | None, arriving: float | None, leaving: float | None, limit: int
+) -> float | None:
+    """Return the seconds until a queue is empty or full at this rate; None if it never is.
+
+    >>> until(100, 0.0, 10.0, 0), until(100, 15.0, 10.0, 200), until(100, 15.0, 10.0, 0)
+    (10.0, 20.0, None)
+    """
+    if not depth or arriving is None or leaving is None:
+        return None
+    change = arriving - leaving
+    if change < 0:
+        return depth / -change
+    return (limit - depth) / change if limit and change > 0 and limit > depth else None

@@ -1,0 +1,108 @@
+"""The event stream of all hosts, read from a mark or followed."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterator, Sequence
+from datetime import datetime
+
+from msgspec import Struct
+
+from flowctl.errors import NotFound
+from flowctl.model.calls.call_events import Mark
+from flowctl.model.cluster.event_documents import CHANNELS, EventDocument, documents, is_on
+from flowctl.model.networks.naming import nearest
+from flowctl.services.control import Control
+from flowctl.services.object_names import scope, unknown
+
+_PAUSE = 0.25
+_PAGE = 500
+_SHARED = frozenset({*CHANNELS, "global"})
+"""Channels that belong to no processor."""
+_WIDE = frozenset("*?[")
+
+
+class EventFilter(Struct, frozen=True, kw_only=True):
+    """A filter of documents; empty means any."""
+
+    channels: tuple[str, ...] = ()
+    network: str = ""
+    processor: str = ""
+    run: str = ""
+    kind: str = ""
+    name: str = ""
+
+    def takes(self, document: EventDocument) -> bool:
+        """Return whether a document matches."""
+        exact = (("processor", self.processor), ("run", self.run), ("kind", self.kind))
+        if any(word and document.get(key) != word for key, word in exact):
+            return False
+        name = str(document["name"])
+        return name.startswith(self.name) and is_on(document, self.channels)
+
+
+def unknown_names(control: Control, wanted: EventFilter) -> list[NotFound]:
+    """Return errors for selected networks and processors that do not exist."""
+    network = scope(control, wanted.network)
+    if missing := unknown(control, network):
+        return [missing]
+    heads = [channel.partition(".")[0] for channel in wanted.channels if channel not in _SHARED]
+    named = [name for name in (*heads, wanted.processor) if name and _WIDE.isdisjoint(name)]
+    known = (
+        [processor.name for processor in control.store.flows.processors(network)] if named else []
+    )
+    return [
+        NotFound("processor", name, near=nearest(name, known))
+        for name in named
+        if name not in known
+    ]
+
+
+def read(
+    control: Control, after: Mark, wanted: EventFilter, *, limit: int = _PAGE
+) -> tuple[list[tuple[Mark, EventDocument]], Mark]:
+    """Return the documents after a mark, and the mark to continue from.
+
+    `limit` counts events; one event contains all calls that were committed together.
+    """
+    begin = after._replace(id=after.id - 1) if after.nth else after
+    network = scope(control, wanted.network)
+    found = control.store.events.stream(begin, network=network, limit=limit)
+    selected = [
+        (place, document)
+        for mark, event in found
+        for place, document in documents(mark, event)
+        if place > after and wanted.takes(document)
+    ]
+    return selected, found[-1][0] if found else after
+
+
+def newest(
+    control: Control, wanted: EventFilter, limit: int
+) -> tuple[list[tuple[Mark, EventDocument]], Mark]:
+    """Return the newest documents, oldest first, and the mark to continue from."""
+    network = scope(control, wanted.network)
+    found = control.store.events.stream(Mark(), network=network, limit=_PAGE, newest=True)
+    selected = [
+        (place, document)
+        for mark, event in found
+        for place, document in documents(mark, event)
+        if wanted.takes(document)
+    ]
+    return selected[-limit:], found[-1][0] if found else Mark()
+
+
+def begin(control: Control, since: datetime | None) -> Mark:
+    """Return the mark of the current or another time."""
+    return control.store.events.mark(since)
+
+
+def follow(control: Control, after: Mark, wanted: EventFilter) -> Iterator[Sequence[EventDocument]]:
+    """Yield the documents after a mark as they arrive, without end."""
+    never = threading.Event()
+    while True:
+        found, after = read(control, after, wanted)
+        if found:
+            yield [document for _, document in found]
+        elif not never.wait(_PAUSE):
+            yield []

@@ -1,0 +1,1 @@
+"""Reading and changing networks: plan, apply, rename, restore and undo."""

@@ -1,0 +1,101 @@
+"""What a change of a network affects: queues that lose their consumer, and the work of changed processors."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from contextlib import suppress
+
+from flowctl.errors import BrokerUnavailable, Conflict, Refused
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec, SocketSpec
+from flowctl.model.networks.naming import dead_queue, leaves_network, plug_queue, socket_queue
+from flowctl.model.states import CallStatus
+from flowctl.model.summaries import AffectedWork
+from flowctl.recipe.changes.diff import Change, Changes
+from flowctl.recipe.changes.renames import renames
+from flowctl.services.control import Control
+from flowctl.services.queues import queue_contents, queues
+
+
+def left_behind(control: Control, changes: Changes, target: NetworkSpec) -> dict[str, int]:
+    """Return the number of messages in each queue that has no consumer after these changes."""
+    names = left(_with_copies(control, changes), target)
+    return queues.waiting(control, names) if names else {}
+
+
+def _with_copies(control: Control, changes: Changes) -> Changes:
+    """Return changes with those in copies of other networks, as far as these can be made now."""
+    with suppress(Conflict, Refused):
+        return control.store.flows.with_copies(changes)
+    return changes
+
+
+def left(changes: Changes, target: NetworkSpec) -> list[str]:
+    """Return the queues that have no consumer after these changes."""
+    renamed = {f"{changes.network}.{name}" for name in renames(changes, target)}
+    names = [name for change in changes.changes for name in _abandoned(changes.network, change)]
+    return [_present_queue(changes, name) for name in names if name not in renamed]
+
+
+def _present_queue(changes: Changes, queue: str) -> str:
+    """Return the name that a queue has before the changes rename its processor."""
+    network, _, rest = queue.partition(".")
+    owner, dot, own = rest.partition(".")
+    return f"{network}.{_present_name(changes, owner)}{dot}{own}"
+
+
+def _present_name(changes: Changes, processor: str) -> str:
+    return next((old for old, new in changes.names.items() if new == processor), processor)
+
+
+def _abandoned(network: str, change: Change) -> list[str]:
+    before, after = change.before, change.after
+    if isinstance(before, PlugSpec) and not leaves_network(before):
+        old = plug_queue(network, before)
+        moved = isinstance(after, PlugSpec) and after.target != before.target
+        return [old] if after is None or moved else []
+    if isinstance(before, SocketSpec) and after is None:
+        processor, _, socket = change.name.partition(".")
+        queue = socket_queue(network, processor, socket)
+        return [queue, dead_queue(queue)]
+    return []
+
+
+def work(control: Control, changes: Changes) -> tuple[AffectedWork, ...]:
+    """Return the running calls and waiting messages of each processor that is removed or gets new executors.
+
+    Processors without any are left out. Messages are not counted while the broker is unavailable.
+    """
+    changes = _with_copies(control, changes)
+    actions = {
+        _present_name(changes, change.name): "remove" if change.action == "remove" else "restart"
+        for change in changes.of("processor")
+        if change.action == "remove" or change.restarts
+    }
+    waiting = _waiting(control, changes.network) if actions else {}
+    found = [
+        AffectedWork(
+            processor=name,
+            action=action,
+            calls=control.store.traffic.call_count(
+                CallFilter(network=changes.network, processor=name, status=(CallStatus.RUNNING,))
+            ),
+            messages=waiting.get(name, 0),
+        )
+        for name, action in sorted(actions.items())
+    ]
+    return tuple(item for item in found if item.calls or item.messages)
+
+
+def _waiting(control: Control, network: str) -> dict[str, int]:
+    """Return the number of messages that wait for each processor of a network."""
+    flows = control.store.flows
+    owners = {socket.queue: socket.processor for socket in flows.sockets(network)}
+    for plug in flows.plugs(network):
+        if not leaves_network(plug.spec):
+            owners[plug.queue] = plug.spec.target.partition(".")[0]
+    found = defaultdict[str, int](int)
+    with suppress(BrokerUnavailable):
+        for queue, depth in queue_contents.depths(control, owners).items():
+            found[owners[queue]] += depth.ready + depth.delayed
+    return found

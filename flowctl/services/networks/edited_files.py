@@ -1,0 +1,95 @@
+"""Code files that were edited after executors loaded them, as reported by agents.
+
+The folder of a `path` source is on the hosts of the agents, and can differ between them.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+
+from msgspec import Struct
+
+from flowctl.model.networks.flow import ProcessorSpec, SourceKind
+from flowctl.model.states import AgentStatus
+from flowctl.services import agent_questions
+from flowctl.services.agent_questions import Question
+from flowctl.services.control import Control
+from flowctl.text.formatting import first_of
+
+PATIENCE = 5.0
+"""Seconds to wait for the answers of agents."""
+_MUTABLE = frozenset({SourceKind.PATH, SourceKind.COMMAND})
+
+
+class Code(Struct, frozen=True, kw_only=True):
+    """The code of a processor on one host."""
+
+    processor: str
+    edited: tuple[str, ...] = ()
+    """Paths of the files that changed after executors loaded them."""
+    digest: str = ""
+    """Equal if the files are equal."""
+
+
+class AgentResponse(Struct, frozen=True, kw_only=True):
+    """The answer of one agent."""
+
+    agent: str
+    codes: list[Code] = []
+
+
+class Edited(Struct, frozen=True, kw_only=True):
+    """The answers of all agents."""
+
+    files: dict[str, tuple[str, ...]] = {}
+    """Paths of the files that changed after executors loaded them, by processor."""
+    differing: dict[str, tuple[str, ...]] = {}
+    """Agents whose hosts have different files, by processor."""
+    silent: tuple[str, ...] = ()
+    """Agents that did not answer in time."""
+
+    def warnings(self) -> Iterator[str]:
+        """Yield warnings about differing files and missing answers."""
+        for processor, agents in self.differing.items():
+            yield f"the code files of {processor} differ between the hosts of {first_of(agents)}"
+        if self.silent:
+            yield f"{first_of(self.silent)} did not report whether code files were edited"
+
+
+def ask(control: Control, network: str, processors: Iterable[ProcessorSpec]) -> Edited:
+    """Return which code files of these processors changed after executors loaded them."""
+    names = {processor.name for processor in processors if processor.source.kind in _MUTABLE}
+    agents = _serving(control, network, names) if names else set()
+    if not agents:
+        return Edited()
+    question = Question(code_of=network)
+    answers = agent_questions.ask(control, question, agents, AgentResponse, patience=PATIENCE)
+    silent = agents - {answer.agent for answer in answers}
+    return _summarize(answers, names, silent)
+
+
+def _serving(control: Control, network: str, names: set[str]) -> set[str]:
+    """Return the running agents that have workers of these processors."""
+    workers = [found for found in control.store.fleet.workers(network) if found.processor in names]
+    agents = control.store.fleet.agents() if workers else []
+    running = {agent.name for agent in agents if agent.status is AgentStatus.RUNNING}
+    return running & {worker.agent for worker in workers}
+
+
+def _summarize(answers: Iterable[AgentResponse], names: set[str], silent: set[str]) -> Edited:
+    files: dict[str, set[str]] = defaultdict(set)
+    digests: dict[str, dict[str, str]] = defaultdict(dict)
+    for answer in answers:
+        for code in answer.codes:
+            files[code.processor].update(code.edited)
+            digests[code.processor][answer.agent] = code.digest
+    return Edited(
+        files={name: tuple(sorted(files[name])) for name in sorted(names) if files[name]},
+        differing={
+            name: tuple(sorted(digests[name]))
+            for name in sorted(names)
+            if len(set(digests[name].values())) > 1
+        },
+        silent=tuple(sorted(silent)),
+    )

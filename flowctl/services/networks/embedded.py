@@ -1,0 +1,101 @@
+"""Networks that are used as processors: calls of their open sockets."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec import structs
+
+from flowctl.errors import InvalidInput, NotFound
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Answer, Call
+from flowctl.model.calls.plug_messages import SKIPPED
+from flowctl.model.ids import CallId
+from flowctl.model.networks.embedding import EntrySocket, owner
+from flowctl.model.networks.flow import NetworkSpec, Processor, Socket
+from flowctl.model.states import CallStatus
+from flowctl.recipe.load import embedding
+from flowctl.services.control import Control
+from flowctl.services.networks import renames
+
+_FAILED = (CallStatus.FAILED, CallStatus.CANCELLED)
+_MOST_FAILURES = 100
+
+
+def entry(control: Control, network: str, name: str) -> Socket | None:
+    """Return the socket that calls of `name` go to, if its processor stands for a network.
+
+    Raises:
+        NotFound: that network has no such open socket.
+    """
+    try:
+        user = control.store.flows.processor(name.partition(".")[0], network)
+    except (NotFound, InvalidInput):
+        return None
+    return _entry(control, user, name) if user.spec.network else None
+
+
+def _entry(control: Control, user: Processor, name: str) -> Socket | None:
+    if (found := embedding.entry(_with_copies(control, user.network), name)) is None:
+        return None
+    target, exits = found
+    socket = control.store.flows.socket(target, user.network)
+    is_alone = exits == (target,)  # then the call of that socket has the result
+    return socket if is_alone else EntrySocket(**structs.asdict(socket), exits=exits)
+
+
+def entered(control: Control, call: Call) -> EntrySocket | None:
+    """Return the socket of a recorded call if its value entered a network that is used as a processor.
+
+    None if the result of the call is that of its own function.
+    """
+    if call.parent or call.plug:
+        return None
+    flows = control.store.flows
+    network, name = renames.present_sockets(control, [call])[call.id]
+    try:
+        if flows.processor(owner(name), network).spec.original is None:
+            return None
+        socket = flows.socket(name, network)
+    except (NotFound, InvalidInput):  # a canvas, or a deleted socket
+        return None
+    exits = embedding.exits(_with_copies(control, network), name)
+    if exits is None or exits == (name,):
+        return None
+    exits = renames.with_former(control, network, exits)
+    return EntrySocket(**structs.asdict(socket), exits=exits)
+
+
+def _with_copies(control: Control, network: str) -> NetworkSpec:
+    flows = control.store.flows
+    return NetworkSpec(
+        name=network,
+        processors=tuple(processor.spec for processor in flows.processors(network)),
+        plugs=tuple(plug.spec for plug in flows.plugs(network)),
+    )
+
+
+def outcome(control: Control, socket: EntrySocket, ids: Sequence[CallId]) -> Answer | None:
+    """Return the first result that left a network after these calls; None while there may be one.
+
+    A run that ended without one returns its first failure, or null if nothing failed and no value waits in a join.
+    """
+    traffic, run_id = control.store.traffic, ids[0]
+    count = traffic.run_count(run_id)  # first: the last result may come meanwhile
+    for call, found in traffic.results_of(run_id, socket.exits):
+        return Answer(
+            id=call.id, socket=call.socket, status=call.status, content_type=found.content_type,
+            body=found.body,
+        )  # fmt: skip
+    if not count.is_quiet(len(ids)):
+        return None
+    exits = renames.with_present(control, socket.network, socket.exits)
+    if exits != socket.exits:  # they were renamed in the meantime
+        return outcome(control, structs.replace(socket, exits=exits), ids)
+    wanted = CallFilter(run_id=run_id, status=_FAILED, limit=_MOST_FAILURES, ascending=True)
+    for call in traffic.calls(wanted)[0]:
+        if call.failure is None or call.failure.type != SKIPPED.type:
+            return Answer(id=call.id, socket=call.socket, status=call.status, failure=call.failure)
+    if count.waiting:
+        return None
+    return Answer(id=ids[0], socket=socket.name, status=CallStatus.FINISHED, body=b"null")

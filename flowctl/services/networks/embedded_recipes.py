@@ -1,0 +1,107 @@
+"""Recipes that use other networks as processors: checked before they are applied, completed for private runs."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import AbstractContextManager
+from pathlib import Path
+
+from msgspec import structs
+
+from flowctl.errors import NotFound, RecipeError
+from flowctl.model.local_run import SocketInputs
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.recipe.load.embedding import Networks, entry, expanded, with_copies
+from flowctl.recipe.load.parse import parse
+from flowctl.recipe.syntax.diagnostics import Notes
+from flowctl.services.control import Control
+from flowctl.services.networks import recipes
+from flowctl.services.networks.recipes import Recipe
+
+Opening = Callable[[], AbstractContextManager[Control]]
+"""Opens the cluster whose networks can be used."""
+
+
+def check(control: Control, found: Sequence[Recipe]) -> None:
+    """Check how recipes that are applied together use other networks.
+
+    Raises:
+        RecipeError: a network does not exist, or has no such open socket.
+    """
+    together = {recipe.spec.name: recipe.spec for recipe in found}
+    networks = with_copies(lambda name: together.get(name) or _applied(control, name))
+    for recipe in found:
+        if not any(processor.network for processor in recipe.spec.processors):
+            continue
+        if recipe.text:
+            parse(recipe.text, source=recipe.source, networks=networks)
+        else:
+            _expanded(recipe, networks)
+
+
+def used(control: Control, spec: NetworkSpec) -> dict[str, NetworkSpec]:
+    """Return the applied networks that one uses as processors, with their copies of others."""
+    find = with_copies(lambda name: _applied(control, name))
+    names = {processor.network for processor in spec.processors if processor.network}
+    return {name: found for name in sorted(names) if (found := find(name))}
+
+
+def _applied(control: Control, name: str) -> NetworkSpec | None:
+    try:
+        return control.store.flows.spec(name)
+    except NotFound:
+        return None
+
+
+def _expanded(recipe: Recipe, networks: Networks) -> NetworkSpec:
+    notes = Notes()
+    found = expanded(recipe.spec, networks, notes)
+    if notes.problems:
+        raise RecipeError(notes.sorted(), source=recipe.source)
+    return found
+
+
+def whole(
+    recipe: Recipe, given: Iterable[SocketInputs], opening: Opening
+) -> tuple[Recipe, list[SocketInputs]]:
+    """Return a recipe that contains the networks that it uses, and the inputs for it.
+
+    A network is read from `NETWORK.yaml` in the folder of the recipe, or else from the cluster. A recipe without
+    a source has no folder.
+
+    Raises:
+        RecipeError: there is no such network, or it has no such socket.
+    """
+    if not any(processor.network for processor in recipe.spec.processors):
+        return recipe, list(given)
+    found = _expanded(recipe, with_copies(_declared(recipe.source, opening)))
+    inputs = [structs.replace(feed, socket=_entry(found, feed.socket)) for feed in given]
+    return structs.replace(recipe, spec=_alone(found)), inputs
+
+
+def _declared(source: str, opening: Opening) -> Networks:
+    def find(name: str) -> NetworkSpec | None:
+        file = Path(source).parent / f"{name}.yaml"
+        if source and file.is_file() and (spec := recipes.read(str(file))[0].spec).name == name:
+            return spec
+        with opening() as control:
+            return _applied(control, name)
+
+    return find
+
+
+def _entry(spec: NetworkSpec, socket: str) -> str:
+    found = entry(spec, socket)
+    return found[0] if found else socket
+
+
+def _alone(spec: NetworkSpec) -> NetworkSpec:
+    """Return a network whose copies are processors like all others."""
+    return structs.replace(
+        spec,
+        processors=tuple(
+            structs.replace(processor, original=None)
+            for processor in spec.processors
+            if not processor.network
+        ),
+    )

@@ -1,0 +1,312 @@
+"""Edits of a network that add, change or remove one object.
+
+An edit is a function that returns the changed network. The result is validated, planned and applied like
+a recipe.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TypeVar
+
+from msgspec.structs import replace
+
+from flowctl.errors import Conflict, NotFound, Problem, RecipeError, Refused
+from flowctl.model.networks.flow import (
+    DeploymentSpec,
+    NetworkSpec,
+    PlugSpec,
+    ProcessorSpec,
+    SocketSpec,
+)
+from flowctl.model.networks.naming import nearest, plug_name
+from flowctl.services.control import Control
+from flowctl.services.networks import recipes
+from flowctl.services.networks.networks import waiting_text
+from flowctl.services.sources.planned_code import Origin
+
+Edit = Callable[[NetworkSpec], NetworkSpec]
+T = TypeVar("T", ProcessorSpec, SocketSpec, DeploymentSpec)
+
+
+def edit(
+    control: Control,
+    network: str,
+    change: Edit,
+    *,
+    may_create: bool = False,
+    origin: Origin = Origin.EDIT,
+) -> recipes.Plan:
+    """Plan an edit of a network and validate the result.
+
+    Raises:
+        NotFound: there is no such network.
+        RecipeError: the resulting network is invalid.
+    """
+    since = recipes.NOTHING
+    try:
+        since = recipes.present(control, network)
+    except NotFound:
+        if not may_create:
+            raise
+    present = since[0] or NetworkSpec(name=network)
+    target = validated(present, change(present))
+    # Compared with the network that was edited, so that the plan does not revert changes of others.
+    return recipes.plan(control, recipes.Recipe(spec=target, source=""), since, origin=origin)
+
+
+def validated(present: NetworkSpec, target: NetworkSpec) -> NetworkSpec:
+    """Return `target` as its recipe would be read, validated against the code on this host.
+
+    Raises:
+        RecipeError: it has problems that `present` does not have.
+    """
+    from flowctl.recipe.load.validate import validate
+    from flowctl.recipe.load.validate_edit import validate_edit
+
+    source = f"network {target.name}"
+    try:
+        return validate_edit(present, target, source=source, read=recipes.source_text)
+    except RecipeError as error:
+        found = error.problems
+    # Code files may have changed since they were applied, which must not prevent other edits.
+    old = [problem.message for problem in _problems(present)]
+    new = []
+    for problem in found:
+        if problem.message in old:
+            old.remove(problem.message)
+        else:
+            new.append(problem)
+    if new:
+        raise RecipeError(tuple(new), source=source)
+    return validate(target, source=source)
+
+
+def _problems(spec: NetworkSpec) -> tuple[Problem, ...]:
+    from flowctl.recipe.load.validate import validate
+
+    try:
+        validate(spec, source="", read=recipes.source_text)
+    except RecipeError as error:
+        return error.problems
+    return ()
+
+
+def carry_out(control: Control, planned: recipes.Plan, *, force: bool = False) -> recipes.Plan:
+    """Apply a planned change and return it.
+
+    Raises:
+        Refused: messages wait in queues that go out of use, and `force` is false.
+    """
+    if planned.waiting and not force:
+        total = sum(planned.waiting.values())
+        # Only `delete` has these options for every object.
+        remedy = (
+            "add --force to leave them there, or --purge to drop them"
+            if _verb(planned) == "delete"
+            else f"empty the queue first: flowctl queue purge {next(iter(planned.waiting))}"
+        )
+        raise Refused(f"{waiting_text(total)} in {', '.join(planned.waiting)}", remedy=remedy)
+    recipes.apply(control, planned, _verb(planned))
+    return planned
+
+
+def _verb(planned: recipes.Plan) -> str:
+    """Return the action for the change log: `update`, unless objects are only added or only removed."""
+    actions = {change.action for change in planned.changes.changes if change.kind != "network"}
+    if "add" in actions and "remove" not in actions:
+        return "add"
+    return "delete" if "remove" in actions and "add" not in actions else "update"
+
+
+def with_processor(spec: ProcessorSpec) -> Edit:
+    """Add a processor."""
+
+    def change(network: NetworkSpec) -> NetworkSpec:
+        if any(item.name == spec.name for item in network.processors):
+            raise Conflict(f'processor "{spec.name}" exists', remedy="flowctl update processor")
+        return replace(network, processors=_sorted([*network.processors, spec]))
+
+    return change
+
+
+def with_processor_changed(was: ProcessorSpec, spec: ProcessorSpec) -> Edit:
+    """Replace a processor if it still is as it `was`."""
+
+    def change(network: NetworkSpec) -> NetworkSpec:
+        _refuse_other(was, _processor(network, was.name))
+        rest = [item for item in network.processors if item.name != was.name]
+        return replace(network, processors=_sorted([*rest, spec]))
+
+    return change
+
+
+def _refuse_other(was: ProcessorSpec | SocketSpec, present: ProcessorSpec | SocketSpec) -> None:
+    if was != present:
+        raise Conflict(f"another user changed {was.name} at the same time", remedy="try again")
+
+
+def with_processor_restored(spec: ProcessorSpec) -> Edit:
+    """Add a processor, or replace it in any state."""
+
+    def change(network: NetworkSpec) -> NetworkSpec:
+        rest = [item for item in network.processors if item.name != spec.name]
+        return replace(network, processors=_sorted([*rest, spec]))
+
+    return change
+
+
+def with_parts(
+    network: NetworkSpec, processors: list[ProcessorSpec], plugs: list[PlugSpec]
+) -> NetworkSpec:
+    """Return a network with further processors and plugs."""
+    return replace(
+        network,
+        processors=_sorted([*network.processors, *processors]),
+        plugs=_plugs([*network.plugs, *plugs]),
+    )
+
+
+def with_socket(processor: str, socket: SocketSpec, *, was: SocketSpec | None = None) -> Edit:
+    """Add a socket to a processor, or replace it if it still is as it `was`."""
+
+    def change(network: NetworkSpec) -> NetworkSpec:
+        owner = _processor(network, processor)
+        others = [item for item in owner.sockets if item.name != socket.name]
+        present = next((item for item in owner.sockets if item.name == socket.name), None)
+        name = f"{processor}.{socket.name}"
+        if was is not None:
+            if present is None:
+                raise NotFound("socket", name)
+            _refuse_other(was, present)
+        elif present is not None:
+            raise Conflict(f'socket "{name}" exists', remedy="flowctl update socket")
+        grown = replace(owner, sockets=_sorted([*others, socket]))
+        rest = [item for item in network.processors if item.name != processor]
+        return replace(network, processors=_sorted([*rest, grown]))
+
+    return change
+
+
+def with_plug(plug: PlugSpec) -> Edit:
+    """Add a plug."""
+    return lambda network: replace(network, plugs=_plugs([*network.plugs, plug]))
+
+
+def with_plug_changed(name: str, change_plug: Callable[[PlugSpec], PlugSpec]) -> Edit:
+    """Change a plug. A derived name follows the new ends; a given name is kept."""
+
+    def change(network: NetworkSpec) -> NetworkSpec:
+        old = _plug(network, name)
+        rest = [item for item in network.plugs if item is not old]
+        return replace(network, plugs=_plugs([*rest, change_plug(old)]))
+
+    return change
+
+
+def with_deployment(deployment: DeploymentSpec) -> Edit:
+    """Pin a part of the concurrency of a processor to an agent."""
+
+    def change(network: NetworkSpec) -> NetworkSpec:
+        if any(item.name == deployment.name for item in network.deployments):
+            raise Conflict(f'deployment "{deployment.name}" exists')
+        return replace(network, deployments=_sorted([*network.deployments, deployment]))
+
+    return change
+
+
+def without_processor(name: str) -> Edit:
+    """Remove a processor with its sockets, deployments and plugs."""
+
+    def change(network: NetworkSpec) -> NetworkSpec:
+        _processor(network, name)
+        sockets = f"{name}."
+        return replace(
+            network,
+            processors=tuple(item for item in network.processors if item.name != name),
+            deployments=tuple(item for item in network.deployments if item.processor != name),
+            plugs=tuple(item for item in network.plugs if not _touches(item, sockets)),
+        )
+
+    return change
+
+
+def without_socket(name: str) -> Edit:
+    """Remove a socket with its plugs."""
+    processor, _, own = name.partition(".")
+
+    def change(network: NetworkSpec) -> NetworkSpec:
+        owner = _processor(network, processor)
+        rest = tuple(item for item in owner.sockets if item.name != own)
+        others = [item for item in network.processors if item.name != processor]
+        return replace(
+            network,
+            processors=_sorted([*others, replace(owner, sockets=rest)]),
+            plugs=tuple(item for item in network.plugs if name not in (item.source, item.target)),
+        )
+
+    return change
+
+
+def without_plug(name: str) -> Edit:
+    """Remove a plug."""
+
+    def change(network: NetworkSpec) -> NetworkSpec:
+        gone = _plug(network, name)
+        return replace(network, plugs=tuple(item for item in network.plugs if item is not gone))
+
+    return change
+
+
+def without_deployment(name: str) -> Edit:
+    """Remove a pinned deployment."""
+
+    def change(network: NetworkSpec) -> NetworkSpec:
+        rest = tuple(item for item in network.deployments if item.name != name)
+        return replace(network, deployments=rest)
+
+    return change
+
+
+def _touches(plug: PlugSpec, sockets: str) -> bool:
+    ends = (plug.source, plug.target, plug.gather)
+    return any(end.startswith(sockets) for end in ends)
+
+
+def _processor(network: NetworkSpec, name: str) -> ProcessorSpec:
+    for item in network.processors:
+        if item.name == name:
+            return item
+    _refuse_copy(network, name)
+    raise NotFound("processor", name, near=nearest(name, [p.name for p in network.processors]))
+
+
+def _plug(network: NetworkSpec, name: str) -> PlugSpec:
+    for item in network.plugs:
+        if plug_name(item) == name:
+            return item
+    _refuse_copy(network, name)
+    known = [plug_name(item) for item in network.plugs]
+    raise NotFound("plug", name, near=nearest(name, known), remedy="flowctl ls plugs")
+
+
+def _refuse_copy(network: NetworkSpec, name: str) -> None:
+    """Refuse to change a copy of a part of another network."""
+    for user in network.processors:
+        if user.network and name.startswith(f"{user.name}-"):
+            original = f"{user.network}/{name.removeprefix(f'{user.name}-')}"
+            raise Refused(
+                f"{name} is a copy of {original}", remedy=f"change {original}, and the copy follows"
+            )
+
+
+def _sorted(items: list[T]) -> tuple[T, ...]:
+    return tuple(sorted(items, key=lambda item: item.name))
+
+
+def _plugs(items: list[PlugSpec]) -> tuple[PlugSpec, ...]:
+    names = [plug_name(item) for item in items]
+    if len(set(names)) < len(names):
+        name = next(name for name in names if names.count(name) > 1)
+        raise Conflict(f'plug "{name}" exists', remedy="choose another name with --name")
+    return tuple(sorted(items, key=plug_name))

@@ -1,0 +1,126 @@
+"""Start, stop, pause, resume and restart all processors of a network, as one change."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from flowctl.errors import Refused
+from flowctl.model.cluster.access import Right
+from flowctl.model.cluster.journal import Entry
+from flowctl.model.networks.flow import Processor
+from flowctl.model.states import Desired, may_request
+from flowctl.services import change_log
+from flowctl.services.control import Control
+from flowctl.services.sources.latest_commits import restart_with_latest
+from flowctl.text.formatting import plural
+
+_WANTED = {
+    "start": Desired.RUNNING,
+    "resume": Desired.RUNNING,
+    "pause": Desired.PAUSED,
+    "stop": Desired.STOPPED,
+}
+
+
+@dataclass(frozen=True)
+class Requested:
+    """What a request for a whole network applied to."""
+
+    processors: list[Processor]
+    left: list[Processor]
+    """Those that it does not fit, such as stopped ones that cannot be paused."""
+
+    def sentence(self, network: str, verb: str) -> str:
+        """Return what was requested for how many processors, and which were left as they are."""
+        said = (
+            f"network {network}: {verb} requested for {plural(len(self.processors), 'processor')}"
+        )
+        return f"{said}; unchanged: {_with_states(self.left)}" if self.left else said
+
+
+def request(control: Control, network: str, verb: str) -> Requested:
+    """Start, resume, pause or stop the processors of a network that the request fits.
+
+    Only running processors are paused, only paused ones are resumed, and disabled ones are not started.
+
+    Raises:
+        NotFound: there is no such network.
+        Refused: it fits none of its processors.
+    """
+    members, wanted = _members(control, network), _WANTED[verb]
+    found = [item for item in members if _fits(item, verb)]
+    left = [item for item in members if item not in found]
+    if not found:
+        raise Refused(
+            f"cannot {verb} network {network}: {_with_states(left)}",
+            remedy=f"flowctl start network {network}",
+        )
+    names, flows = [item.name for item in found], control.store.flows
+    changed = change_log.on_network(
+        control,
+        network,
+        "start" if verb == "resume" else verb,
+        f"flowctl {verb} network {network}",
+        lambda: [flows.request(network, name, wanted) for name in names],
+        changes=names,
+    )
+    return Requested(changed, left)
+
+
+def _fits(item: Processor, verb: str) -> bool:
+    present = item.requested_status
+    if verb in ("start", "resume") and not item.spec.enabled:
+        return False
+    if verb == "resume" and present is Desired.STOPPED:
+        return False
+    return may_request(present, _WANTED[verb])
+
+
+def _with_states(found: list[Processor]) -> str:
+    """Return the names of processors, each with the reason why a request does not fit it."""
+    return ", ".join(
+        f"{item.name} ({item.requested_status if item.spec.enabled else 'disabled'})"
+        for item in found
+    )
+
+
+def restart(control: Control, network: str) -> Requested:
+    """Replace the workers of all processors of a network; running calls finish first.
+
+    Raises:
+        NotFound: there is no such network.
+        Refused: it has no processors.
+    """
+    found, command = _members(control, network), f"flowctl restart network {network}"
+
+    def work() -> tuple[list[Processor], Entry | None]:
+        done = [control.store.flows.restart(network, item.name) for item in found]
+        if control.author is None:
+            return done, None
+        made = change_log.entry_of(control, "restart", command, network)
+        objects = tuple(f"processor/{item.name}" for item in done)
+        result = f"new workers for {plural(len(done), 'processor')}"
+        return done, replace(made, objects=objects, result=result)
+
+    return Requested(
+        restart_with_latest(control, found, command, lambda: control.store.journal.keep(work)), []
+    )
+
+
+def _members(control: Control, network: str) -> list[Processor]:
+    """Return the processors of a network that are not being removed.
+
+    Raises:
+        NotFound: there is no such network.
+        Refused: it has no processors.
+    """
+    control.refuse_readonly()
+    control.store.flows.network(network)
+    control.may_write(Right.OPERATE, network)
+    found = control.store.flows.processors(network)
+    found = [item for item in found if item.requested_status is not Desired.REMOVED]
+    if not found:
+        raise Refused(f"network {network} has no processors that can be changed")
+    return found

@@ -1,0 +1,114 @@
+"""Find, read and delete networks."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from flowctl.errors import BrokerUnavailable, Refused
+from flowctl.model.cluster.access import Right
+from flowctl.model.networks.flow import Network, Topology
+from flowctl.recipe.changes.diff import diff, differences
+from flowctl.services import change_log
+from flowctl.services.control import Control
+from flowctl.services.queues import orphaned_queues, queues
+from flowctl.text.formatting import plural
+
+
+def listed(control: Control) -> list[Network]:
+    """Return all networks."""
+    return list(control.store.flows.networks())
+
+
+def topology(control: Control, name: str) -> Topology:
+    """Return a network with everything in it.
+
+    Raises:
+        NotFound: there is none of this name.
+    """
+    return control.store.flows.topology(name)
+
+
+def hosts(control: Control, name: str) -> dict[str, list[tuple[str, str]]]:
+    """Return the nodes and workers that serve each processor of a network."""
+    nodes = {agent.name: agent.node for agent in control.store.fleet.agents()}
+    found: dict[str, list[tuple[str, str]]] = {}
+    for worker in control.store.fleet.workers(network=name):
+        pair = (nodes.get(worker.agent, worker.agent), worker.name)
+        found.setdefault(worker.processor, []).append(pair)
+    return found
+
+
+def delete(
+    control: Control, name: str, *, purge: bool = False, force: bool = False
+) -> dict[str, int]:
+    """Delete a network with everything in it, and return the number of deleted rows by table.
+
+    `purge` also deletes its calls, events and queues, and moves waiting messages to the trash, whose calls stay
+    on record as cancelled; `force` leaves the messages in their queues.
+
+    Raises:
+        Refused: messages wait in its queues, and neither option is given.
+    """
+    control.may_write(Right.DEVELOP, name)
+    names = queues.of_topology(topology(control, name))
+    if purge:
+        if control.author is not None:
+            changed = differences(diff(control.store.flows.spec(name), None))
+            entry = change_log.entry_of(control, "delete", "", name, changed)
+            control.store.journal.check_locks(entry)
+        control.store.flows.refuse_needed(name)
+        orphans = [row.name for row in orphaned_queues.rows(control, name, names)]
+        names += queues.waiting(control, orphans)
+        # First, because this can be undone: if the command is interrupted here, the network still exists.
+        queues.throw_all(control, names)
+    elif not force:
+        refuse_while_waiting(
+            queues.waiting(control, names),
+            name,
+            "add --purge to drop them, or --force to leave them in their queues",
+        )
+
+    def act() -> dict[str, int]:
+        return change_log.on_network(
+            control,
+            name,
+            "delete",
+            f"flowctl delete network {name}" + (" --purge" if purge else ""),
+            lambda: control.store.flows.delete_network(name, purge=purge),
+            changes=diff(control.store.flows.spec(name), None),
+        )
+
+    gone = control.store.journal.locked(act)
+    if purge:
+        gone = gone | {"queue": queues.delete_all(control, names)}
+    elif force:
+        orphaned_queues.record(control, _filled(control, names))
+    return gone
+
+
+def _filled(control: Control, names: Sequence[str]) -> Sequence[str]:
+    """Return the queues that contain messages, or all of them if the broker is unavailable."""
+    try:
+        return list(queues.waiting(control, names))
+    except BrokerUnavailable:
+        return names
+
+
+def waiting_text(count: int) -> str:
+    """Return the beginning of a sentence about waiting messages.
+
+    >>> waiting_text(1), waiting_text(1200)
+    ('1 message waits', '1,200 messages wait')
+    """
+    return f"{plural(count, 'message')} {'waits' if count == 1 else 'wait'}"
+
+
+def refuse_while_waiting(waiting: dict[str, int], name: str, remedy: str) -> None:
+    """Raise `Refused` with a remedy if messages wait in queues of the network `name`."""
+    if waiting:
+        total = sum(waiting.values())
+        first = next(iter(waiting))
+        raise Refused(
+            f"{waiting_text(total)} in {plural(len(waiting), 'queue')} of {name}, such as {first}",
+            remedy=remedy,
+        )

@@ -1,0 +1,86 @@
+"""State of operation that is stored with the recipe of a network, and that applying a recipe keeps.
+
+It is the concurrency that autoscaling has set, and the pause of a schedule. All other state is stored
+apart from the recipe.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from typing import Any
+
+from msgspec.structs import replace
+
+from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SocketSpec
+from flowctl.planning.desired_concurrency import bounded
+from flowctl.services import change_log
+from flowctl.services.control import Control
+
+_DECLARING = frozenset({"apply", "edit"})
+"""The actions of the change log that write a recipe."""
+
+
+def keep(
+    control: Control, spec: NetworkSpec, present: NetworkSpec, resumed: Collection[str] = ()
+) -> tuple[NetworkSpec, list[str]]:
+    """Return a network with the present state of operation, and notes about it.
+
+    `resumed` are the sockets whose recipe has `paused: false`.
+    """
+    known = {processor.name: processor for processor in present.processors}
+    unmentioned = (_scheduled(present, paused=True) & _scheduled(spec, paused=False)) - {*resumed}
+    paused = unmentioned - _paused_by_recipe(control, spec.name, unmentioned)
+    processors = tuple(
+        replace(
+            processor,
+            cpus=_concurrency(processor, known.get(processor.name)),
+            sockets=tuple(_with_pauses(processor, paused)),
+        )
+        for processor in spec.processors
+    )
+    notes = [
+        f"the schedule of {name} stays paused: flowctl schedule resume {spec.name}/{name}"
+        for name in sorted(paused)
+    ]
+    return replace(spec, processors=processors), notes
+
+
+def _concurrency(spec: ProcessorSpec, present: ProcessorSpec | None) -> int:
+    return (
+        bounded(present.cpus, spec.scale) if spec.scale and present and present.scale else spec.cpus
+    )
+
+
+def _scheduled(spec: NetworkSpec, *, paused: bool) -> set[str]:
+    return {
+        f"{processor.name}.{socket.name}"
+        for processor in spec.processors
+        for socket in processor.sockets
+        if socket.schedule and socket.schedule.paused is paused
+    }
+
+
+def _with_pauses(spec: ProcessorSpec, paused: set[str]) -> Iterator[SocketSpec]:
+    for socket in spec.sockets:
+        if socket.schedule and f"{spec.name}.{socket.name}" in paused:
+            yield replace(socket, schedule=replace(socket.schedule, paused=True))
+        else:
+            yield socket
+
+
+def _paused_by_recipe(control: Control, network: str, sockets: set[str]) -> set[str]:
+    """Return those of these paused sockets whose pause came from a recipe, so that it ends with it."""
+    actions: dict[str, str] = {}
+    pages = change_log.pages(control, network)
+    while actions.keys() != sockets and (page := next(pages, None)):
+        for entry in page:
+            for change in entry.differences:
+                is_pause = change.kind == "socket" and change.name in sockets
+                if is_pause and _is_paused(change.after) and not _is_paused(change.before):
+                    actions.setdefault(change.name, entry.action)
+    return {name for name, action in actions.items() if action in _DECLARING}
+
+
+def _is_paused(socket: Any) -> bool:
+    """Return whether a socket of the change log, as plain values, has a paused schedule."""
+    return bool(((socket or {}).get("schedule") or {}).get("paused"))

@@ -1,0 +1,35 @@
+"""Deployments that a user pins to an agent: the scheduler does not check whether it can run containers."""
+
+from __future__ import annotations
+
+from flowctl.errors import Refused
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.planning.shortage import why_forbidden
+from flowctl.services.control import Control
+
+
+def check_engines(control: Control, spec: NetworkSpec) -> None:
+    """Check that the agents of pinned containers have a container engine, as far as they are known.
+
+    Agents of earlier releases report none, and would run the code outside of its container.
+
+    Raises:
+        Refused: one of them has none.
+    """
+    images = {item.name: item.container.image for item in spec.processors}
+    pinned = [item for item in spec.deployments if images.get(item.processor)]
+    if not pinned:
+        return
+    agents = {agent.name: agent for agent in control.store.fleet.agents()}
+    for deployment in pinned:
+        agent = agents.get(deployment.agent)
+        if agent and not agent.resources.container_engine:
+            reason, remedy = why_forbidden([agent])
+            if reason:
+                raise Refused(
+                    f"{deployment.processor} runs in a container: {reason}", remedy=remedy
+                )
+            raise Refused(
+                f"{deployment.processor} runs in a container, and agent {agent.name} has no container engine",
+                remedy="install podman or docker there, upgrade the agent, or pin it to another one",
+            )

@@ -1,0 +1,125 @@
+"""Write the edits of a draft into recipe files, whose comments and layout are kept."""
+
+from __future__ import annotations
+
+import difflib
+import io
+import os
+import shutil
+import tempfile
+from dataclasses import dataclass
+from pathlib import Path
+
+from flowctl.config.paths import expand
+from flowctl.errors import Conflict, InvalidInput, NotText, Refused
+from flowctl.model.networks.flow import Network
+from flowctl.portable import charsets
+from flowctl.recipe.editing import draft as drafted
+from flowctl.recipe.editing.draft import Draft
+from flowctl.recipe.editing.rewrite import rewritten
+from flowctl.services.hosts.host_limits import usable_cpus
+from flowctl.services.networks import recipes
+from flowctl.text import texts
+
+DIFFS = (".diff", ".patch")
+"""The endings of files that get a diff instead of a recipe."""
+_RECIPES = (".yaml", ".yml")
+
+
+@dataclass(frozen=True)
+class Change:
+    """A recipe file before and after the edits of a draft."""
+
+    file: Path
+    before: str
+    after: str
+
+    @property
+    def diff(self) -> str:
+        """The changes as a unified diff, for `git apply` or `patch -p1` in the working directory."""
+        file = self.file.absolute()
+        name = file.relative_to(Path.cwd()) if file.is_relative_to(Path.cwd()) else file
+        # Unlike `splitlines`, these end at line feeds only, as for git.
+        before, after = (list(io.StringIO(text)) for text in (self.before, self.after))
+        lines = difflib.unified_diff(before, after, f"a/{name}", f"b/{name}")
+        return "".join(line if line.endswith("\n") else f"{line}\n{_NO_NEWLINE}" for line in lines)
+
+    def write(self) -> None:
+        """Change the file.
+
+        Raises:
+            Conflict: it was edited in the meantime.
+            InvalidInput: it cannot be written.
+        """
+        if _text_of(self.file) != self.before:
+            raise Conflict(f"{self.file} was edited in the meantime", remedy="save the draft again")
+        try:
+            _replace(self.file.resolve(), self.after)
+        except OSError as error:
+            raise InvalidInput(f"cannot write {self.file}: {error.strerror}") from error
+
+
+_NO_NEWLINE = "\\ No newline at end of file\n"
+
+
+def manager(network: Network) -> str:
+    """Return the recipe file that a network was applied from last; empty if there is none."""
+    return network.recipe if network.recipe.endswith(_RECIPES) else ""
+
+
+def changed(draft: Draft, place: str) -> Change:
+    """Return the change that adds the edits of a draft to a recipe file; nothing is written.
+
+    What the file contains besides, also if it is not applied yet, is kept.
+
+    Raises:
+        RecipeError: the file is no valid recipe.
+        Conflict: the file changes what the draft changes too.
+        Refused: it is the recipe of another network, or cannot be changed line by line.
+    """
+    file = expand(place)
+    text, folder = _text_of(file), file.absolute().parent
+    present = recipes.parsed(text, str(file), folder).spec
+    if present.name != draft.network:
+        raise Refused(
+            f"{file} is the recipe of network {present.name}, not {draft.network}",
+            remedy="choose another file",
+        )
+    try:
+        target = drafted.rebased(draft, present, 0).spec
+    except Conflict as error:
+        what = error.message.partition(": ")[2]
+        remedy = "apply the file first, or save the draft in a new file"
+        raise Conflict(
+            f"{file} differs in what the draft changes: {what}", remedy=remedy
+        ) from error
+    after = rewritten(text, target, folder=str(folder), auto_cpus=usable_cpus())
+    if after is None:
+        raise Refused(
+            f"{file} cannot be changed line by line", remedy="save the draft in a new file"
+        )
+    return Change(file, text, after)
+
+
+def _replace(file: Path, text: str) -> None:
+    """Replace the text of a file, completely or not at all; its encoding and permissions stay."""
+    content = charsets.encode(text, file.read_bytes())
+    descriptor, name = tempfile.mkstemp(dir=file.parent, prefix=f".{file.name}.")
+    try:
+        with os.fdopen(descriptor, "wb") as stream:
+            stream.write(content)
+        shutil.copymode(file, name)
+        Path(name).replace(file)
+    except OSError:
+        Path(name).unlink(missing_ok=True)
+        raise
+
+
+def _text_of(file: Path) -> str:
+    """Return the text of a file with its line ends."""
+    try:
+        return texts.decode(file.read_bytes(), str(file))
+    except OSError as error:
+        raise InvalidInput(f"cannot read {file}: {error.strerror}") from error
+    except NotText as error:
+        raise InvalidInput(f"{file}: {error.reason}") from error

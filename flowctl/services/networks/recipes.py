@@ -1,0 +1,375 @@
+"""Read, plan, apply and export recipes."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from types import MappingProxyType
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+
+from flowctl import decoding
+from flowctl.errors import (
+    Conflict,
+    InvalidInput,
+    NotFound,
+    NotText,
+    Problem,
+    RecipeError,
+    TooLarge,
+)
+from flowctl.model.cluster.access import Right
+from flowctl.model.networks.flow import Network, NetworkSpec, PlugSpec
+from flowctl.model.summaries import AffectedWork
+from flowctl.recipe.changes.diff import Changes, diff
+from flowctl.recipe.changes.renames import renames as renames_in
+from flowctl.services import change_log
+from flowctl.services.control import Control
+from flowctl.services.hosts.host_limits import usable_cpus
+from flowctl.services.networks import affected, comments, operating_state, renames
+from flowctl.services.networks.pinned_containers import check_engines
+from flowctl.services.queues import foreign_queues
+from flowctl.services.sources.planned_code import Origin, PlannedCode
+from flowctl.text import texts
+
+if TYPE_CHECKING:
+    from flowctl.recipe.pyfi.convert import Converted
+
+LARGEST = 16 * 1024 * 1024
+"""Bytes of the largest file that is read; the parser has a smaller limit."""
+
+_ENDINGS = (".yaml", ".yml")
+
+
+Present = tuple[NetworkSpec | None, int | None]
+"""A network and the revision at which it was read."""
+NOTHING: Present = (None, None)
+
+
+class Recipe(msgspec.Struct, frozen=True, kw_only=True):
+    """A recipe and the file or program that it comes from."""
+
+    spec: NetworkSpec
+    source: str
+    text: str = ""
+    """The text, for the lines of problems, if it uses other networks as processors."""
+    resumed: frozenset[str] = frozenset()
+    """The sockets for which it has `paused: false`, which a spec cannot distinguish from no such key."""
+
+
+class Plan(msgspec.Struct, frozen=True, kw_only=True):
+    """The changes that applying a recipe makes to a network at a given revision."""
+
+    recipe: Recipe
+    revision: int | None
+    """The revision of the network that the plan was made from; None if there is no network."""
+    changes: Changes
+    waiting: dict[str, int]
+    """Number of messages in each queue that loses its consumer; they stay there."""
+    affected: tuple[AffectedWork, ...] = ()
+    """The work of changed processors, if `with_affected` counted it."""
+    warnings: tuple[str, ...] = ()
+    """What is valid, but may not be what the user expects."""
+
+
+class Saved(msgspec.Struct, frozen=True, kw_only=True):
+    """A plan in a file, which is made again when it is applied."""
+
+    version: int
+    revision: int | None
+    recipe: Recipe
+
+
+def read(place: str, *, stdin: bytes = b"") -> list[Recipe]:
+    """Read the recipe in a file, all recipes in a folder, or for `-` the recipe in `stdin`.
+
+    Raises:
+        RecipeError: a recipe is invalid.
+        InvalidInput: the file cannot be read, or the folder contains no recipe.
+    """
+    if place == "-":
+        return [parsed(_text(stdin, "stdin"), "stdin", Path.cwd())]
+    path = Path(place)
+    files = sorted(_recipes_in(path)) if path.is_dir() else [path]
+    if not files:
+        raise InvalidInput(f"no recipe in {place}", remedy="names of recipes end in .yaml or .yml")
+    return [parsed(_load(file), str(file), file.absolute().parent) for file in files]
+
+
+def convert(place: str, *, stdin: bytes = b"") -> Converted:
+    """Convert the network description for PYFI in a file, or for `-` in `stdin`, to a recipe.
+
+    Raises:
+        RecipeError: it is invalid.
+        InvalidInput: the file cannot be read.
+    """
+    from flowctl.recipe.pyfi.convert import convert
+    from flowctl.services.sources import git_code
+
+    source = "stdin" if place == "-" else place
+    text = _text(stdin, source) if place == "-" else _load(Path(place))
+    return convert(text, source=source, read_code=git_code.read_module)
+
+
+def _recipes_in(folder: Path) -> Iterator[Path]:
+    return (file for file in folder.iterdir() if file.suffix in _ENDINGS and file.is_file())
+
+
+def _load(file: Path) -> str:
+    try:
+        with file.open("rb") as stream:
+            return _text(stream.read(LARGEST + 1), str(file))
+    except OSError as error:
+        raise InvalidInput(f"cannot read {file}: {error.strerror}") from error
+
+
+def _text(content: bytes, source: str) -> str:
+    if len(content) > LARGEST:
+        raise TooLarge(f"{source} is larger than any recipe", remedy="split it into networks")
+    try:
+        return texts.decode(content, source)
+    except NotText as error:
+        problem = Problem(error.reason, error.line, error.column, remedy=error.remedy)
+        raise RecipeError((problem,), source=source) from error
+
+
+def parsed(text: str, source: str, folder: Path) -> Recipe:
+    """Return the recipe in a text with its comments; relative paths in it are relative to `folder`.
+
+    Raises:
+        RecipeError: it is invalid.
+    """
+    from flowctl.recipe.load.parse import parse, resumed_sockets
+
+    cpus = usable_cpus()
+    spec = parse(text, source=source, folder=str(folder), read=source_text, auto_cpus=cpus)
+    if "#" in text:
+        from flowctl.recipe.load.kept_comments import with_comments
+
+        spec = with_comments(spec, text)
+    uses_networks = any(processor.network for processor in spec.processors)
+    return Recipe(
+        spec=spec, source=source, text=text if uses_networks else "", resumed=resumed_sockets(text)
+    )
+
+
+def from_values(values: object, source: str) -> Recipe:
+    """Return the recipe whose document has these values.
+
+    Raises:
+        InvalidInput: a value cannot be written in a recipe.
+        RecipeError: the recipe is invalid; the problems have paths, but no lines.
+    """
+    try:
+        text = json.dumps(values, ensure_ascii=False, allow_nan=False)
+    except (TypeError, ValueError, RecursionError) as error:
+        raise InvalidInput(f"{source} contains a value that a recipe cannot: {error}") from error
+    try:
+        return parsed(text, source, Path.cwd())
+    except RecipeError as error:
+        problems = tuple(replace(problem, line=0, column=0) for problem in error.problems)
+        raise RecipeError(problems, source=source) from error
+
+
+def from_spec(spec: NetworkSpec, source: str = "program") -> Recipe:
+    """Return the recipe of a network that a program built.
+
+    Raises:
+        RecipeError: the network is invalid; the problems have paths, but no lines.
+    """
+    from flowctl.recipe.load.validate import validate
+
+    found = validate(spec, source=source, folder=str(Path.cwd()), read=source_text)
+    return Recipe(spec=found, source=source)
+
+
+def text(recipe: Recipe) -> str:
+    """Return a recipe as text."""
+    from flowctl.recipe.load.dump import dump
+
+    return dump(recipe.spec)
+
+
+def document(text: str) -> Any:
+    """Return the text of a recipe as values."""
+    from flowctl.recipe.load.dump import document
+
+    return document(text)
+
+
+def source_text(path: str) -> str | None:
+    """Return the text of a Python module, or None if it cannot be read."""
+    try:
+        file = Path(path)
+        return texts.read(file) if file.stat().st_size < LARGEST else None
+    except (OSError, NotText):
+        return None
+
+
+def plan(
+    control: Control,
+    recipe: Recipe,
+    since: Present | None = None,
+    names: Mapping[str, str] = MappingProxyType({}),
+    *,
+    origin: Origin = Origin.EDIT,
+) -> Plan:
+    """Compare a recipe with the network of its name, or with that network as it was in `since`.
+
+    `names` are the new names of processors, which `since` has already. The recipe of the plan has the
+    commits of its git sources and, unless it is an edit, the present state of operation.
+
+    Raises:
+        Refused: the code of a processor does not exist.
+    """
+    found, revision = since or _present(control, recipe.spec.name)
+    code = PlannedCode(control, origin, source_text)
+    spec, notes = code.fix(recipe.spec, found), list[str]()
+    if found and origin is not Origin.EDIT:
+        spec, notes = operating_state.keep(control, spec, found, recipe.resumed)
+    changes = msgspec.structs.replace(diff(found, spec), names=dict(names))
+    return Plan(
+        recipe=msgspec.structs.replace(recipe, spec=spec),
+        revision=revision,
+        changes=changes,
+        waiting=affected.left_behind(control, changes, spec),
+        warnings=(*code.warnings, *notes),
+    )
+
+
+def with_affected(control: Control, planned: Plan) -> Plan:
+    """Add to a plan the running calls and waiting messages of processors that it removes or restarts."""
+    return msgspec.structs.replace(planned, affected=affected.work(control, planned.changes))
+
+
+def warnings(spec: NetworkSpec) -> list[str]:
+    """Return what is valid in a network, but probably a mistake."""
+    from flowctl.recipe.load.arguments import unfed, unfed_text
+
+    return [unfed_text(socket, missing) for socket, missing in unfed(spec, source_text).items()]
+
+
+def present(control: Control, name: str) -> tuple[NetworkSpec, int]:
+    """Return a network and its revision.
+
+    Raises:
+        NotFound: there is none of this name.
+    """
+    # The revision first: if the network changes in between, the plan is refused.
+    revision = control.store.flows.network(name).revision
+    return control.store.flows.spec(name), revision
+
+
+def _present(control: Control, name: str) -> Present:
+    try:
+        return present(control, name)
+    except NotFound:
+        return NOTHING
+
+
+def apply(control: Control, planned: Plan, action: str = "apply") -> Network:
+    """Carry out a plan in one transaction; `action` is its name in the change log.
+
+    Raises:
+        Conflict: the network changed since the plan was made.
+        Refused: a container is pinned to an agent that cannot run it, or another network needs a socket.
+        NotFound: a plug leads to a socket of another network that does not exist.
+    """
+    check(control, planned)
+    names = renames_in(planned.changes, planned.recipe.spec)
+    renames.announce(control, planned.changes.network, names)
+
+    def act() -> Network:
+        network = control.store.flows.apply(
+            planned.changes, expect=planned.revision, recipe=planned.recipe.source
+        )
+        if planned.changes.is_empty and not planned.changes.new:
+            apply_comments(control, planned, action)
+        else:
+            comments.write(control, planned.recipe.spec)
+        return network
+
+    applied = change_log.on_network(
+        control,
+        planned.changes.network,
+        action,
+        _command(planned),
+        act,
+        changes=planned.changes,
+        restarted=next((change.name for change in planned.changes.changes if change.edited), ""),
+    )
+    if names:
+        renames.follow_soon(control)
+    return applied
+
+
+def apply_comments(control: Control, planned: Plan, action: str) -> bool:
+    """Carry out a plan that has no changes, and return whether it replaced comments."""
+    control.may_write(Right.DEVELOP, planned.changes.network)
+    return comments.update(control, planned.recipe.spec, action, _command(planned))
+
+
+def _command(planned: Plan) -> str:
+    return f"flowctl apply {planned.recipe.source or '-'}"
+
+
+def check(control: Control, planned: Plan) -> None:
+    """Refuse a plan without the rights for it, with a container that its agent cannot run, or with a foreign queue."""
+    control.may_write(Right.DEVELOP, planned.changes.network)
+    check_links(control, planned.changes)
+    check_engines(control, planned.recipe.spec)
+    foreign_queues.check(control, planned.changes)
+
+
+def check_links(control: Control, changes: Changes) -> None:
+    """Check the rights in other networks: to send to their sockets, and to take results from them."""
+    for change in changes.of("plug"):
+        if isinstance(change.after, PlugSpec) and change.after != change.before:
+            ends = (Right.SEND, change.after.target), (Right.DEVELOP, change.after.source)
+            for right, end in ends:
+                if "/" in end:
+                    control.may_write(right, end.partition("/")[0])
+
+
+def save(plans: Sequence[Plan]) -> bytes:
+    """Return plans as the content of a file."""
+    saved = [Saved(version=1, revision=item.revision, recipe=item.recipe) for item in plans]
+    return msgspec.json.format(msgspec.json.encode(saved), indent=1) + b"\n"
+
+
+def reload(control: Control, content: bytes, source: str = "FILE") -> list[Plan]:
+    """Read saved plans from the file `source` and make them again for the present networks.
+
+    Raises:
+        InvalidInput: the file is not a saved plan.
+        RecipeError: a saved network is invalid.
+        Conflict: a network changed since the plan was made.
+    """
+    from flowctl.recipe.load.validate import validate
+
+    try:
+        saved = decoding.decode(texts.decode(content, source), list[Saved])
+    except msgspec.MsgspecError as error:
+        raise InvalidInput(f"{source} is not a saved plan: {error}") from error
+    plans = []
+    for old in saved:
+        spec = validate(old.recipe.spec, source=source)
+        recipe = Recipe(spec=spec, source=old.recipe.source, resumed=old.recipe.resumed)
+        fresh = plan(control, recipe, origin=Origin.VERSION)
+        if fresh.revision != old.revision:
+            raise Conflict(
+                f"network {old.recipe.spec.name} changed since the plan was made",
+                remedy="make the plan again and review the changes",
+            )
+        plans.append(fresh)
+    return plans
+
+
+def export(control: Control, network: str) -> str:
+    """Return the recipe of a network as text."""
+    from flowctl.recipe.load.dump import dump
+
+    return dump(control.store.flows.spec(network))

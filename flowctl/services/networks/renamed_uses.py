@@ -1,0 +1,60 @@
+"""New names of processors and networks, recorded in the change log of each network that uses them.
+
+Call these functions in a transaction of the change log, which records the new name itself.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from msgspec import structs
+
+from flowctl.model.cluster.access import Right
+from flowctl.model.cluster.journal import FOLLOW
+from flowctl.model.networks.secret import Secret
+from flowctl.recipe.changes.diff import diff, differences
+from flowctl.services import change_log
+from flowctl.services.control import Control
+
+
+def rename_processor(control: Control, network: str, old: str, new: str) -> None:
+    """Rename a processor; plugs and canvases of other networks follow.
+
+    Raises:
+        Denied: the user may not change such a network.
+        Refused: another person locked one, or the user cannot see it.
+    """
+
+    def rename() -> None:
+        control.store.renaming.processor(network, old, new)
+
+    _follow(control, f"{network}/{old}", f"{network}/{new}", ".", rename)
+
+
+def rename_network(control: Control, old: str, new: str, secrets: Sequence[Secret]) -> None:
+    """Rename a network, with its `secrets` encrypted for the new name; raises as `rename_processor` does."""
+    _follow(control, old, new, "/", lambda: control.store.renaming.network(old, new, secrets))
+
+
+def _follow(
+    control: Control, old: str, new: str, separator: str, rename: Callable[[], None]
+) -> None:
+    store = control.store
+
+    def processors(network: str) -> set[str]:
+        return {processor.name for processor in store.flows.processors(network)}
+
+    before = {
+        name: (store.flows.spec(name), processors(name))
+        for name in store.renaming.users(f"{old}{separator}")
+    }
+    if before:
+        control.may_write(Right.DEVELOP, *before)
+    rename()
+    for name, (spec, known) in before.items() if control.author else ():
+        changed = differences(diff(spec, store.flows.spec(name)))
+        entry = change_log.entry_of(control, FOLLOW, "flowctl rename", name, changed)
+        copies = (f"processor/{copy}" for copy in sorted(processors(name) - known))
+        objects = (*entry.objects, *copies)
+        result = f"{old} renamed to {new}"
+        store.journal.add(structs.replace(entry, objects=objects, result=result))

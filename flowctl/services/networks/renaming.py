@@ -1,0 +1,192 @@
+"""Rename processors and networks while they run; waiting messages move along.
+
+Calls that were recorded before keep the old name. One entry of the change log is written, whose undo renames
+the object back.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+from msgspec import structs
+
+from flowctl.errors import Conflict, InvalidInput
+from flowctl.model.cluster.access import Right
+from flowctl.model.cluster.journal import Difference, Entry
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.model.networks.secret import Secret
+from flowctl.recipe.changes.diff import diff, differences
+from flowctl.recipe.changes.renames import renames as renames_in
+from flowctl.recipe.load.new_names import renamed_network
+from flowctl.recipe.syntax.scalars import NAME
+from flowctl.services import change_log
+from flowctl.services.access import accounts
+from flowctl.services.cluster import processors
+from flowctl.services.control import Control
+from flowctl.services.networks import network_edits, renamed_uses, renames
+
+KIND = "name"
+"""The kind of the difference that the change log stores for a new name."""
+
+
+def rename_processor(control: Control, address: str, new: str) -> str:
+    """Rename a processor within its network, and return the network.
+
+    Its workers continue. Plugs and canvases of all networks, and deployments, refer to the new name.
+
+    Raises:
+        NotFound: there is no such processor.
+        Conflict: the new name is in use.
+        Refused: it is a copy, another person locked a network that uses it, or the user cannot see one.
+    """
+    control.refuse_readonly()
+    found = processors.find(control, address)
+    network, old = found.network, found.name
+    control.may_write(Right.DEVELOP, network)
+    _check_name(new)
+    _check_use(control, network, old, new)
+    _carry_out(control, network, "processor", old, new)
+    return network
+
+
+def rename_network(control: Control, old: str, new: str) -> str:
+    """Rename a network with everything in it; its workers are replaced, its tokens and accounts follow.
+
+    Returns what an administrator has left to do for the accounts; empty if nothing.
+
+    Raises:
+        NotFound: there is no such network.
+        Conflict: the new name is in use.
+        Refused: its secrets cannot be decrypted here, another person locked a network that uses it, or the
+            user cannot see one.
+    """
+    control.refuse_readonly()
+    control.store.flows.network(old)
+    control.may_write(Right.DEVELOP, old, new)
+    _check_name(new)
+    _carry_out(control, new, "network", old, new)
+    return accounts.follow_network(control, new)
+
+
+def reverse(control: Control, entry: Entry, made: Entry, *, again: bool) -> None:
+    """Undo a renaming, or repeat it with `again`; `made` is the entry for this change.
+
+    Raises:
+        Conflict: the object was renamed or deleted later.
+    """
+    change, *_ = entry.differences
+    if not again:
+        change = structs.replace(change, before=change.after, after=change.before)
+    is_processor = change.name.startswith("processor/")
+    if is_processor:
+        _check_use(control, entry.network, str(change.before), str(change.after))
+    network = entry.network if is_processor else str(change.after)
+    _rename(control, change, structs.replace(made, network=network))
+    if not is_processor:
+        accounts.follow_network(control, network)
+
+
+def _carry_out(control: Control, network: str, kind: str, old: str, new: str) -> None:
+    place = f"{network}/" if kind == "processor" else ""
+    made = change_log.entry_of(
+        control, "rename", f"flowctl rename {kind} {place}{old} {new}", network
+    )
+    change = Difference(kind=KIND, name=f"{kind}/{new}", before=old, after=new)
+    objects = (f"{kind}/{old}", f"{kind}/{new}")
+    result = f"{kind} {old} renamed to {new}"
+    _rename(control, change, structs.replace(made, objects=objects, result=result))
+
+
+def _rename(control: Control, change: Difference, entry: Entry) -> None:
+    """Rename an object and write the entry in one transaction, then move the messages."""
+    old, new, network = str(change.before), str(change.after), entry.network
+    is_network = change.name.startswith("network/")
+    secrets = _for_network(control, old, new) if is_network else []
+    store = control.store
+
+    def work() -> tuple[None, Entry | None]:
+        if is_network:
+            _refuse_locked(control, old, entry)
+            renamed_uses.rename_network(control, old, new, secrets)
+            if store.accounts.current() is None:  # else the server does it
+                store.tokens.follow_network(old, new)
+            changed = _new_name(old, store.flows.spec(new))
+        else:
+            before = store.flows.spec(network)
+            renamed_uses.rename_processor(control, network, old, new)
+            changed = differences(diff(before, store.flows.spec(network)))
+        written = structs.replace(entry, differences=(change, *changed))
+        return None, written if control.author else None
+
+    store.journal.keep(work)
+    renames.follow_soon(control)
+
+
+def _new_name(old: str, spec: NetworkSpec) -> tuple[Difference, ...]:
+    """Return the difference between a network and itself under its former name."""
+    bare = spec.alone()
+    before = structs.replace(bare, name=old)
+    return (Difference(kind="network", name=spec.name, before=before, after=bare),)
+
+
+def _refuse_locked(control: Control, network: str, entry: Entry) -> None:
+    """Refuse to rename a network if another person locked it, or a processor in it."""
+    names = [item.name for item in control.store.flows.processors(network)]
+    objects = (f"network/{network}", *(f"processor/{name}" for name in names))
+    change = Difference(kind="network", name=network, before=network)
+    asked = structs.replace(
+        entry, network=network, objects=objects, undoes=0, differences=(change,)
+    )
+    control.store.journal.check_locks(asked)
+
+
+def _check_name(name: str) -> None:
+    if not re.fullmatch(NAME, name):
+        remedy = "a name begins with a letter, followed by letters, digits, - and _"
+        raise InvalidInput(f'invalid name "{name}"', remedy=remedy)
+
+
+def _check_use(control: Control, network: str, old: str, new: str) -> None:
+    """Check that a processor can have another name, and that the network stays valid."""
+    spec = control.store.flows.spec(network)
+    if any(item.name == new for item in spec.processors):
+        raise Conflict(f'processor "{new}" exists', remedy="choose another name")
+    network_edits.edit(control, network, lambda spec: renamed_network(spec, old, new))
+
+
+def change_renamed(control: Control, names: Mapping[str, str], spec: NetworkSpec) -> None:
+    """Rename processors of a network, then make it match `spec`; the transaction is that of the caller."""
+    flows, network = control.store.flows, spec.name
+    for old, new in names.items():
+        renamed_uses.rename_processor(control, network, old, new)
+    changes = diff(flows.spec(network), spec)
+    renames.announce(control, network, renames_in(changes, spec))
+    flows.apply(changes, expect=None)
+
+
+def _for_network(control: Control, old: str, new: str) -> list[Secret]:
+    """Return the secrets of a network, encrypted for its new name.
+
+    Raises:
+        Refused: this host cannot decrypt them.
+    """
+    found = control.store.secrets.listed(old)
+    if not found:
+        return []
+    from flowctl.config import encryption  # loads slowly, and most networks have no secrets
+    from flowctl.services.access.secret_keys import PrivateKeys
+
+    keys = PrivateKeys(control.settings.secret_keys)
+    key = control.store.secrets.encryption_keys()[0]
+    return [
+        structs.replace(
+            secret,
+            network=new,
+            key_id=key.id,
+            encrypted=encryption.encrypt(
+                keys.decrypt(secret), key.public_key, f"{new}/{secret.name}"
+            ),
+        )
+        for secret in found
+    ]

@@ -1,0 +1,115 @@
+"""Find and list sockets and their tasks, and replace the code of tasks."""
+
+from __future__ import annotations
+
+from flowctl.errors import InvalidInput, NotFound
+from flowctl.model.cluster.access import Right
+from flowctl.model.networks.flow import Socket, Task
+from flowctl.model.networks.naming import nearest
+from flowctl.services import change_log
+from flowctl.services.control import Control
+from flowctl.services.object_names import scope, split
+
+
+def find(control: Control, address: str) -> Socket:
+    """Return the socket with this address; for the name of a processor, its only socket.
+
+    If the processor stands for a network, this is the copied socket that values enter by.
+
+    Raises:
+        NotFound: there is none; the message offers the nearest name.
+    """
+    network, name = split(control, address)
+    if "." not in name:
+        own = control.store.flows.sockets(network, name)
+        if len(own) == 1:
+            return own[0]
+        if own:
+            first = f"{name}.{own[0].spec.name}"
+            raise NotFound("socket", name, near=first, remedy=f"{name} has {len(own)} sockets")
+    try:
+        return control.store.flows.socket(name, network)
+    except NotFound:
+        from flowctl.services.networks import embedded  # loads the grammar of recipes
+
+        if entry := embedded.entry(control, network, name):
+            return entry
+        raise
+
+
+def of_function(control: Control, module: str, task: str, network: str = "") -> Socket:
+    """Return the socket that runs the function `task` of `module` or `module:Class`.
+
+    If several do, the first by name is returned, since all run the same code.
+
+    Raises:
+        NotFound: no socket runs it; the message offers the nearest function.
+    """
+    named = scope(control, network)
+    modules = {
+        (processor.network, processor.name): processor.spec.source.module
+        for processor in control.store.flows.processors(named)
+    }
+    found = [
+        (socket, modules.get((socket.network, socket.processor), ""))
+        for socket in control.store.flows.sockets(named)
+    ]
+    for socket, place in sorted(found, key=lambda pair: (pair[0].network, pair[0].name)):
+        if socket.spec.task == task and module in (place, place.partition(":")[0]):
+            return socket
+    name, known = f"{module}.{task}", [f"{place}.{socket.spec.task}" for socket, place in found]
+    raise NotFound("function", name, near=nearest(name, known), remedy="flowctl ls sockets")
+
+
+def listed(control: Control, network: str = "") -> list[Socket]:
+    """Return the sockets of a network, or of all."""
+    return list(control.store.flows.sockets(scope(control, network)))
+
+
+def tasks(control: Control, network: str = "") -> list[Task]:
+    """Return the tasks of the sockets, except those that no worker has loaded yet."""
+    return [socket.task for socket in listed(control, network) if socket.task]
+
+
+def task(control: Control, name: str) -> tuple[Task, list[Socket]]:
+    """Return the task `processor.function` (or `function`) and the sockets that use it.
+
+    Raises:
+        NotFound: no worker has loaded such a task.
+        InvalidInput: several processors have a task of this name.
+    """
+    network, name = split(control, name)
+    users = [
+        socket
+        for socket in listed(control, network)
+        if socket.task and name in (socket.task.name, f"{socket.processor}.{socket.task.name}")
+    ]
+    owners = sorted({f"{user.network}/{user.processor}" for user in users})
+    if len(owners) > 1:
+        raise InvalidInput(
+            f"{len(owners)} processors have a task {name}: {', '.join(owners)}",
+            remedy=f"name one, such as {owners[0]}.{name.rpartition('.')[2]}",
+        )
+    if not users or users[0].task is None:
+        known = [item.name for item in tasks(control)]
+        raise NotFound("task", name, near=nearest(name, known), remedy="flowctl ls tasks")
+    return users[0].task, users
+
+
+def override(control: Control, name: str, code: str) -> Task:
+    """Replace the code of a task; empty code restores the original."""
+    control.refuse_readonly()
+    found, users = task(control, name)
+    network, name = users[0].network, f"{found.processor}.{found.name}"
+    control.may_write(Right.DEVELOP, network)
+    change_log.on_network(
+        control,
+        network,
+        "update",
+        f"flowctl update task {name}" + ("" if code else " --reset"),
+        lambda: control.store.flows.override_code(network, found.processor, found.name, code),
+        changes=[found.processor],
+        restarted=found.processor if code == found.code else "",  # otherwise a difference shows it
+        everything=True,
+    )
+    return found

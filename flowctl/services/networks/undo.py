@@ -1,0 +1,335 @@
+"""Undo and redo changes: only the objects that they changed, and never later changes."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec import Struct, to_builtins
+from msgspec.structs import replace
+
+from flowctl import decoding
+from flowctl.errors import Conflict, NotFound, Refused
+from flowctl.model.cluster.access import Right
+from flowctl.model.cluster.journal import (
+    FOLLOW,
+    DesiredState,
+    Difference,
+    Entry,
+    Shift,
+    new_names,
+    reversed_differences,
+)
+from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
+from flowctl.model.networks.naming import is_trash
+from flowctl.model.states import Desired
+from flowctl.recipe.changes.change_text import described
+from flowctl.recipe.changes.diff import Changes, diff, refuse_stale, revert
+from flowctl.recipe.changes.renames import renames as renames_in
+from flowctl.recipe.editing.draft_edits import with_new_names
+from flowctl.recipe.load.new_names import in_turn
+from flowctl.services import change_log
+from flowctl.services.control import Control
+from flowctl.services.networks import affected, recipes, renames, renaming
+from flowctl.services.networks.networks import refuse_while_waiting
+from flowctl.services.queues import queue_contents, queues, trash
+from flowctl.text.formatting import plural
+
+_RECENT = 500
+_OPERATED = frozenset({"requested", "gate", "serving", "lock"})
+"""Kinds of differences that operators make, besides those of the concurrency."""
+
+
+class Due(Struct, frozen=True, kw_only=True):
+    """The changes that an undo or a redo without a number applies to."""
+
+    entries: list[Entry]
+    made: Entry
+    """The change that is reversed; for a redo, this is the undo."""
+    over: Entry | None = None
+    """A later change of the same user that cannot be undone, so the user may not mean `entries`."""
+
+    @property
+    def what(self) -> str:
+        """A summary of the changes."""
+        return "; ".join(f"{entry.action}, {entry.result}" for entry in self.entries)
+
+
+def undo(control: Control, number: int = 0, *, force: bool = False) -> list[Entry]:
+    """Undo one change, or all changes of the user's latest command, and return them.
+
+    Raises:
+        Conflict: an object was changed later.
+        Refused: the change cannot be undone, or messages wait in queues that would lose their consumer.
+    """
+    control.refuse_readonly()
+    if number:
+        return take_back(control, [change_log.find(control, number)], force=force)
+    found = due(control)
+    if found.over:
+        raise Refused(
+            f"your latest change, {found.over.id} ({found.over.action}), cannot be undone",
+            remedy=f"flowctl undo {found.entries[0].id} undoes the one before: {found.what}",
+        )
+    return take_back(control, found.entries, force=force)
+
+
+def take_back(control: Control, chosen: Sequence[Entry], *, force: bool = False) -> list[Entry]:
+    """Undo these changes; raises as `undo` does."""
+    control.refuse_readonly()
+    # Messages last: their queues may belong to a network that has to be restored first.
+    ordered = sorted(chosen, key=lambda entry: (entry.shift is not None, -entry.id))
+    for entry in ordered:
+        _refuse_undo(entry)
+        _reverse(control, entry, again=False, force=force)
+    return ordered
+
+
+def redo(control: Control, number: int = 0, *, force: bool = False) -> list[Entry]:
+    """Redo one change that was undone, or all changes that the user's latest undo undid.
+
+    Raises:
+        Conflict: an object was changed later.
+        Refused: the change was not undone.
+    """
+    control.refuse_readonly()
+    chosen = [change_log.find(control, number)] if number else due_again(control).entries
+    for entry in sorted(chosen, key=lambda entry: entry.id):
+        if not entry.undone_by:
+            raise Refused(f"change {entry.id} was not undone", remedy="flowctl history")
+        _reverse(control, entry, again=True, force=force)
+    return chosen
+
+
+def effect(control: Control, entry: Entry) -> str:
+    """Return the result of a change that was just undone or redone; for messages, where they are now."""
+    undone_by = change_log.find(control, entry.id).undone_by if entry.shift else 0
+    return change_log.find(control, undone_by).result if undone_by else entry.result
+
+
+def due(control: Control) -> Due:
+    """Return what the next undo applies to: the changes of the latest command that can be undone.
+
+    Raises:
+        NotFound: there is nothing to undo.
+    """
+    over = None
+    for entry in change_log.history(control, who=control.who, limit=_RECENT):
+        if entry.undoes or entry.undone_by or entry.action == FOLLOW:
+            continue
+        if found := [other for other in _batch(control, entry) if other.can_be_undone]:
+            return Due(entries=found, made=entry, over=over)
+        over = over or entry
+    raise NotFound("change", "", message="there is nothing to undo", remedy="flowctl history")
+
+
+def due_again(control: Control) -> Due:
+    """Return what the next redo applies to: all changes that the user's latest undo undid.
+
+    Raises:
+        NotFound: there is nothing to redo.
+    """
+    mine = change_log.history(control, who=control.who, limit=_RECENT)
+    # By the undo, not by the author of the change: a user can undo changes of others.
+    undone = control.store.journal.undone([entry.id for entry in mine if entry.action == "undo"])
+    undos = {entry.undone_by for entry in undone}
+    newest = next((entry for entry in mine if entry.id in undos), None)
+    if newest is None:
+        raise NotFound("change", "", message="there is nothing to redo", remedy="flowctl history")
+    numbers = {entry.id for entry in _batch(control, newest)}
+    return Due(entries=[entry for entry in undone if entry.undone_by in numbers], made=newest)
+
+
+def _batch(control: Control, entry: Entry) -> list[Entry]:
+    return control.store.journal.entries(batch=entry.batch, limit=_RECENT)
+
+
+def _refuse_undo(entry: Entry) -> None:
+    if entry.undone_by:
+        raise Refused(
+            f"change {entry.id} was already undone by change {entry.undone_by}",
+            remedy=f"flowctl redo {entry.id}",
+        )
+    if entry.undoes:
+        raise Refused(
+            f"change {entry.id} is an {entry.action} of {entry.undoes}",
+            remedy=f"flowctl {'redo' if entry.action == 'undo' else 'undo'} {entry.undoes}",
+        )
+    if not entry.can_be_undone:
+        raise Refused(f"change {entry.id} ({entry.action}) cannot be undone")
+
+
+def _reverse(control: Control, entry: Entry, *, again: bool, force: bool) -> None:
+    right = Right.OPERATE if all(map(_is_operated, entry.differences)) else Right.DEVELOP
+    control.may_write(right, entry.network)
+    if entry.shift is not None:
+        _shift(control, entry, entry.shift, again=again)
+    elif any(difference.kind == "serving" for difference in entry.differences):
+        _agent(control, entry, again=again)
+    elif entry.differences[0].kind == renaming.KIND:
+        made = _entry(control, entry, entry.result, again=again)
+        renaming.reverse(control, entry, made, again=again)
+    else:
+        _network(control, entry, again=again, force=force)
+
+
+def _is_operated(change: Difference) -> bool:
+    if change.kind != "processor" or change.before is None or change.after is None:
+        return change.kind in _OPERATED
+    before, after = (
+        decoding.convert(to_builtins(spec), ProcessorSpec) for spec in (change.before, change.after)
+    )
+    return replace(before, cpus=after.cpus) == after
+
+
+def _shift(control: Control, entry: Entry, shift: Shift, *, again: bool) -> None:
+    change_log.check_locks(control, entry.objects)
+    if again:
+        _shift_again(control, entry, shift)
+        return
+    if is_trash(shift.target):
+        queues.ensure(control, [shift.source])
+        count = trash.bring_back(control, entry, shift)
+    else:
+        count = _move_back(control, entry, shift)
+    control.store.journal.add(
+        _entry(control, entry, f"{plural(count, 'message')} back to {shift.source}", again=False)
+    )
+
+
+def _shift_again(control: Control, entry: Entry, shift: Shift) -> None:
+    """Repeat a change with the messages that wait now, as a new change with its own undo."""
+    if entry.action == "purge":
+        queues.purge(control, shift.source)
+    elif is_trash(shift.target):
+        raise Refused(
+            f"change {entry.id} removed selected messages and cannot be redone",
+            remedy="flowctl queue rm",
+        )
+    else:
+        queues.move(control, shift.source, shift.target, shift.ids)
+    control.store.journal.redone(entry.id)
+
+
+def _move_back(control: Control, entry: Entry, shift: Shift) -> int:
+    found = {message.id for message in queues.everything(control, shift.target)}
+    # A move without a result was interrupted: some messages never left their queue.
+    stayed = [] if entry.result else queues.everything(control, shift.source)
+    missing = set(shift.ids) - found - {message.id for message in stayed}
+    if missing:
+        raise Conflict(
+            f"{plural(len(missing), 'message')} of change {entry.id} left {shift.target} later"
+        )
+    queues.ensure(control, [shift.source])
+    moved = [id_ for id_ in shift.ids if id_ in found]
+    return queue_contents.move(control, shift.target, shift.source, ids=moved) if moved else 0
+
+
+def _agent(control: Control, entry: Entry, *, again: bool) -> None:
+    (change,) = entry.differences
+    expected, target = (change.before, change.after) if again else (change.after, change.before)
+
+    def work() -> tuple[None, Entry]:
+        fleet = control.store.fleet
+        if str(fleet.agent(change.name).requested_status) != expected:
+            refuse_stale([f"agent {change.name}"])
+        fleet.request_agent(change.name, Desired(target))
+        return None, _entry(control, entry, f"agent {change.name} {target}", again=again)
+
+    control.store.journal.keep(work)
+
+
+class _Plan(Struct, frozen=True, kw_only=True):
+    """How a network changes when a change is undone or redone."""
+
+    present: DesiredState | None
+    """None if the network does not exist."""
+    target: DesiredState | None
+    """None if the network is deleted."""
+    spec: NetworkSpec
+    """The target, or an empty network if it is deleted."""
+    changes: Changes
+
+
+def _network(control: Control, entry: Entry, *, again: bool, force: bool) -> None:
+    # The revision first: if the network changes in between, it is read again.
+    revision = control.store.revision()
+    planned = _plan(control, entry, again=again)
+    recipes.check_links(control, planned.changes)
+    _refuse_invalid(control, entry, planned, verb="redo" if again else "undo", force=force)
+    plugs = renames_in(planned.changes, planned.spec)
+    if not planned.changes.names:  # else plugs are renamed after their processors
+        renames.announce(control, entry.network, plugs)
+
+    def work() -> tuple[None, Entry]:
+        _refuse_concurrent(control, entry)
+        is_current = control.store.revision() == revision
+        _carry_out(control, planned if is_current else _plan(control, entry, again=again))
+        if planned.changes.names:
+            result = change_log.described_changes(planned.changes)
+        else:
+            result = described(_changed(entry, again=again)) or "done"
+        return None, _entry(control, entry, result, again=again)
+
+    control.store.journal.keep(work)
+    if planned.changes.names or plugs:
+        renames.follow_soon(control)
+
+
+def _plan(control: Control, entry: Entry, *, again: bool) -> _Plan:
+    """Read the network and return what changes; raises `Conflict` if an object was changed later."""
+    present = control.store.journal.desired_state(entry.network)
+    target = revert(present, entry.differences, again=again)
+    spec = target.spec if target else NetworkSpec(name=entry.network)
+    if present is None:
+        return _Plan(present=None, target=target, spec=spec, changes=diff(None, spec))
+    used = [processor.name for processor in present.spec.processors]
+    names = in_turn(new_names(_changed(entry, again=again)), used)
+    changes = replace(diff(with_new_names(present.spec, names), spec), names=names)
+    return _Plan(present=present, target=target, spec=spec, changes=changes)
+
+
+def _refuse_concurrent(control: Control, entry: Entry) -> None:
+    if control.store.journal.entry(entry.id).undone_by != entry.undone_by:
+        raise Conflict(f"another user undid or redid change {entry.id} at the same time")
+
+
+def _refuse_invalid(
+    control: Control, entry: Entry, planned: _Plan, *, verb: str, force: bool
+) -> None:
+    """Refuse an invalid network, and queues with messages that would lose their consumer."""
+    from flowctl.recipe.load.validate import validate
+
+    if planned.target is not None:
+        validate(planned.spec, source=f"network {entry.network} without change {entry.id}")
+    gone = affected.left(planned.changes, planned.spec)
+    if gone and not force:
+        remedy = f"to leave them in their queues: flowctl {verb} {entry.id} --force"
+        refuse_while_waiting(queues.waiting(control, gone), entry.network, remedy)
+
+
+def _carry_out(control: Control, planned: _Plan) -> None:
+    """Change the network, in the transaction of the change log."""
+    flows, name = control.store.flows, planned.spec.name
+    if planned.target is None:
+        flows.delete_network(name)
+        return
+    before = planned.present
+    if planned.changes.names:
+        renaming.change_renamed(control, planned.changes.names, planned.spec)
+        before = control.store.journal.desired_state(name)
+    else:
+        flows.apply(planned.changes, expect=None)
+    before = before or DesiredState(spec=NetworkSpec(name=name), requested={})
+    control.store.journal.restore(name, planned.target, before)
+
+
+def _entry(control: Control, entry: Entry, result: str, *, again: bool) -> Entry:
+    action = "redo" if again else "undo"
+    made = change_log.entry_of(control, action, f"flowctl {action} {entry.id}", entry.network)
+    changed = _changed(entry, again=again)
+    return replace(made, objects=entry.objects, result=result, differences=changed, undoes=entry.id)
+
+
+def _changed(entry: Entry, *, again: bool) -> tuple[Difference, ...]:
+    """Return the differences that undoing or redoing a change makes."""
+    return entry.differences if again else reversed_differences(entry.differences)

@@ -1,0 +1,303 @@
+"""Versions of networks: list, compare and restore them.
+
+Each change of a recipe makes a version. It is an entry of the change log, which contains the former
+state of what was changed. The recipe of a version is the present one, with the former state of
+everything that was changed later.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from datetime import datetime
+from itertools import islice
+from typing import Any, NamedTuple
+
+import msgspec
+from msgspec import Struct, structs
+
+from flowctl.errors import InvalidInput, NotFound, Refused
+from flowctl.model.cluster.journal import RECIPE_KINDS, Difference, Entry
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.recipe.changes.diff import Changes, diff, differences, revert
+from flowctl.services.control import Control
+from flowctl.services.networks import applying, network_edits
+from flowctl.services.networks.recipes import Plan, Recipe
+from flowctl.services.object_names import scope, split, the_network
+from flowctl.services.sources.planned_code import Origin
+
+_ROWS = 500
+_KINDS = {"network": "network", "net": "network", "processor": "processor", "proc": "processor"}
+
+
+class Address(NamedTuple):
+    """A network, or one of its processors, in a version."""
+
+    network: str
+    processor: str = ""
+    """Empty for the whole network."""
+    number: int | None = None
+    """None for the present state."""
+
+    def __str__(self) -> str:
+        """Return the address as users write it."""
+        name = f"{self.network}/{self.processor}" if self.processor else self.network
+        return name if self.number is None else f"{name}@{self.number}"
+
+
+def address(control: Control, text: str) -> Address:
+    """Read `shop`, `shop@12`, `shop/price` or `shop/price@12`; an empty name is the selected network.
+
+    Raises:
+        InvalidInput: the number is invalid, or the network is ambiguous.
+    """
+    name, at, number = text.partition("@")
+    if at and not (number.isascii() and number.isdigit()):
+        raise InvalidInput(f'invalid version "{text}"', remedy="write NETWORK@NUMBER: shop@12")
+    head, slash, rest = name.partition("/")
+    kind = _KINDS.get(head, "") if slash else "network"
+    name = rest if slash and kind else name
+    version = int(number) if at else None
+    if kind == "network":
+        return Address(the_network(control, name), "", version)
+    network, processor = split(control, name)
+    return Address(the_network(control, network), processor, version)
+
+
+def is_address(text: str) -> bool:
+    """Return whether a text names a version, and not a file."""
+    name, at, number = text.partition("@")
+    return bool(name and at) and number.isascii() and number.isdigit()
+
+
+def pages(control: Control, network: str = "", processor: str = "") -> Iterator[list[Entry]]:
+    """Yield the versions of a network, or of all, newest first; with a processor those that changed it."""
+    before = 0
+    while found := control.store.journal.entries(
+        network=scope(control, network), versions=True, before=before, limit=_ROWS
+    ):
+        yield [entry for entry in found if not processor or _concerns(entry, processor)]
+        before = found[-1].id
+
+
+def listed(
+    control: Control, network: str = "", processor: str = "", limit: int = 20
+) -> list[Entry]:
+    """Return the newest versions first."""
+    if not processor:
+        return control.store.journal.entries(
+            network=scope(control, network), versions=True, limit=limit
+        )
+    return list(islice((e for page in pages(control, network, processor) for e in page), limit))
+
+
+def _concerns(entry: Entry, processor: str) -> bool:
+    return any(
+        name == f"processor/{processor}" or name.startswith(f"socket/{processor}.")
+        for name in entry.objects
+    )
+
+
+class Version(Struct, frozen=True, kw_only=True):
+    """One version of a network or processor."""
+
+    name: str
+    """Its address, such as `shop@12`."""
+    entry: Entry
+    """The change that made it."""
+    changes: Changes
+    """What this change changed."""
+    later: Changes
+    """What was changed since then."""
+
+
+def find(control: Control, text: str) -> Version:
+    """Return the version with this address.
+
+    Raises:
+        NotFound: there is no such version, or it has expired.
+    """
+    place = _numbered(control, text)
+    if not place.number:
+        raise NotFound("version", str(place), remedy=f"flowctl versions {place.network}")
+    present, changed = control.store.journal.since_version(place.network, place.number)
+    before, after = (_without(place.network, present, part) for part in (changed, changed[:-1]))
+    return Version(
+        name=str(place),
+        entry=changed[-1],
+        changes=_changes(place, before, after),
+        later=_changes(place, after, present),
+    )
+
+
+def spec(control: Control, place: Address) -> NetworkSpec | None:
+    """Return the recipe of a version, or the present one; None if the network did not exist.
+
+    Raises:
+        NotFound: there is no such version, or it has expired.
+    """
+    if place.number is None:
+        present = control.store.journal.desired_state(place.network)
+        return present.spec if present else None
+    found, changed = control.store.journal.since_version(place.network, place.number)
+    return _without(place.network, found, changed[:-1] if place.number else changed)
+
+
+def spec_at(control: Control, network: str, moment: datetime) -> tuple[NetworkSpec | None, int]:
+    """Return the recipe that a network had at a moment, and its version; None if the network did not exist.
+
+    Raises:
+        NotFound: a change since then has expired.
+    """
+    made = (entry for page in pages(control, network) for entry in page)
+    number = next((entry.version for entry in made if entry.at <= moment), 0)
+    if not number and _creation(control, network, moment) > moment:
+        return None, 0
+    present, changed = control.store.journal.since_version(network, number)
+    later = [entry for entry in changed if entry.at > moment]
+    return _without(network, present, later), number
+
+
+def _creation(control: Control, network: str, default: datetime) -> datetime:
+    """Return when a network was created, which daemons and earlier releases do not record as a change."""
+    known = control.store.flows.networks()
+    return next((found.created_at for found in known if found.name == network), default)
+
+
+def export(control: Control, text: str) -> str:
+    """Return the recipe of a version as text; for a processor that of a network with only this one.
+
+    Raises:
+        NotFound: there is no such version, or it has expired.
+    """
+    from flowctl.recipe.load.dump import dump
+
+    place = _numbered(control, text)
+    return dump(_existing(spec(control, place), place))
+
+
+def compare(control: Control, old: str, new: str = "") -> Plan:
+    """Return the changes from one version to another, by default to the present state.
+
+    Raises:
+        NotFound: there is no such version, or it has expired.
+        InvalidInput: the versions are of different objects.
+    """
+    first = _numbered(control, old)
+    second = _numbered(control, new) if new else first._replace(number=None)
+    if first[:2] != second[:2]:
+        raise InvalidInput(
+            f"{old} and {new} are versions of different objects",
+            remedy=f"flowctl diff {old} {first._replace(number=second.number)}",
+        )
+    target = spec(control, second)
+    recipe = Recipe(spec=target or NetworkSpec(name=first.network), source=str(second))
+    changes = _changes(first, spec(control, first), target)
+    return Plan(recipe=recipe, revision=None, changes=changes, waiting={})
+
+
+def plan(control: Control, text: str) -> Plan:
+    """Plan to make a version of a network, or of one processor, the present one.
+
+    Raises:
+        NotFound: there is no such version, or it has expired.
+        RecipeError: the network would be invalid.
+    """
+    place = _numbered(control, text)
+    target = _existing(spec(control, place), place)
+    change: network_edits.Edit = lambda _present: target  # noqa: E731
+    if place.processor:
+        change = network_edits.with_processor_restored(target.processors[0])
+    return network_edits.edit(
+        control, place.network, change, may_create=not place.processor, origin=Origin.VERSION
+    )
+
+
+def restore(control: Control, text: str) -> Plan:
+    """Make a version of a network or processor the present one, and return what changed."""
+    planned = plan(control, text)
+    applying.carry_out(commenting(control, text), [planned], "restore")
+    return planned
+
+
+def commenting(control: Control, text: str, comment: str = "") -> Control:
+    """Return the control for a restore; without a comment, it names the restored version."""
+    return control.commenting(comment or f"restored {_numbered(control, text)}")
+
+
+def _numbered(control: Control, text: str) -> Address:
+    place = address(control, text)
+    if place.number is None:
+        remedy = f"write {text}@NUMBER; flowctl versions {text} lists them"
+        raise NotFound("version", text, remedy=remedy)
+    return place
+
+
+def _existing(found: NetworkSpec | None, place: Address) -> NetworkSpec:
+    """Return the network, or one with only the processor of the address."""
+    if found is None:
+        raise Refused(
+            f"network {place.network} did not exist in version {place.number}",
+            remedy=f"choose another one: flowctl versions {place.network}",
+        )
+    if place.processor and not _only(found, place.processor).processors:
+        raise NotFound(
+            "processor", str(place), remedy=f"flowctl versions {place._replace(number=None)}"
+        )
+    return _only(found, place.processor)
+
+
+def _changes(place: Address, old: NetworkSpec | None, new: NetworkSpec | None) -> Changes:
+    old, new = (found and _only(found, place.processor) for found in (old, new))
+    if old is None and new is None:
+        return Changes(network=place.network, new=False)
+    return diff(old, new)
+
+
+def _only(found: NetworkSpec, processor: str) -> NetworkSpec:
+    """Return a network with only this processor; with all of them if the name is empty."""
+    if not processor:
+        return found
+    own = tuple(item for item in found.processors if item.name == processor)
+    return NetworkSpec(name=found.name, strategy=found.strategy, processors=own)
+
+
+def _without(
+    network: str, present: NetworkSpec | None, later: Iterable[Entry]
+) -> NetworkSpec | None:
+    """Return a network in which every field that was changed later has its former value.
+
+    The newest change comes first. The network keeps its present name if it was renamed.
+    """
+    found = differences(diff(None, present)) if present else ()
+    objects = {_key(item): msgspec.to_builtins(item.after) for item in found}
+    for entry in later:
+        for item in entry.differences:
+            if item.kind in RECIPE_KINDS:
+                objects[_key(item)] = _former(objects.get(_key(item)), item)
+    made = [
+        Difference(kind=kind, name=name, before=value)
+        for (kind, name), value in objects.items()
+        if value is not None
+    ]
+    if all(item.kind != "network" for item in made):
+        return None
+    state = revert(None, made)
+    comments = present.comments if present else ()
+    return structs.replace(state.spec, name=network, comments=comments) if state else None
+
+
+def _key(changed: Difference) -> tuple[str, str]:
+    return changed.kind, "" if changed.kind == "network" else changed.name
+
+
+def _former(value: Any, changed: Difference) -> Any:
+    """Return an object, as plain values, without a change of some of its fields."""
+    if changed.before is None or changed.after is None:
+        return changed.before
+    if value is None:  # it never existed, or a program without a change log deleted it
+        return None
+    fields = changed.before.items()
+    former = {name: old for name, old in fields if old != changed.after.get(name)}
+    if changed.after.get("scale"):  # the scheduler has set the concurrency since then
+        former["cpus"] = changed.before["cpus"]
+    return value | former

@@ -1,0 +1,1 @@
+"""Queues and their messages: inspect, move, purge, delay and clean up."""

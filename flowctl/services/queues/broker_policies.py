@@ -1,0 +1,55 @@
+"""Finds the policies of RabbitMQ that limit the queues of flowctl, or drop their messages."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from urllib.parse import urlsplit
+
+from msgspec import Struct
+
+from flowctl.config.addresses import nodes_of
+from flowctl.services.control import Control
+from flowctl.services.queues import queues
+from flowctl.text.formatting import plural
+
+REMEDY = 'exclude the queues of flowctl from the policy: see "Policies of RabbitMQ" in docs/guarantees.md'
+_TIMEOUT = 5.0
+_AMQP_PORTS = (None, 5671, 5672)
+
+
+class PolicyLimit(Struct, frozen=True):
+    """One limit that applies to some queues."""
+
+    sentence: str
+    loses_messages: bool
+
+
+def is_checkable(control: Control, management: str) -> bool:
+    """Return whether the management API is known: its default port goes with the default port of AMQP."""
+    if control.settings.broker.startswith("embedded:"):
+        return False
+    return bool(management) or urlsplit(nodes_of(control.settings.broker)[0]).port in _AMQP_PORTS
+
+
+def limits(control: Control, management: str = "") -> list[PolicyLimit]:
+    """Return the limits that policies set for queues of flowctl.
+
+    Raises:
+        Unavailable: the management API does not answer, or refuses this user.
+    """
+    from flowctl.broker.rabbit.management.management import RabbitAccounts
+    from flowctl.broker.rabbit.management.policies import effects
+
+    found = RabbitAccounts(control.settings.broker, management, _TIMEOUT).policies()
+    own = queues.modelled(control) | {trash.queue for trash in control.store.journal.trash()}
+    limited: dict[tuple[str, str, bool], list[str]] = defaultdict(list)
+    for policy in found:
+        for effect in effects(policy) if policy.queue in own else ():
+            setting = f"policy {' and '.join(policy.names)} sets {effect.key} to {policy.definition[effect.key]}"
+            limited[setting, effect.text, effect.loses_messages].append(policy.queue)
+    return [
+        PolicyLimit(
+            f"{setting} for {plural(len(names), 'queue')}, such as {min(names)}: {text}", loses
+        )
+        for (setting, text, loses), names in sorted(limited.items())
+    ]

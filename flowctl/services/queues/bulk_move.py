@@ -1,0 +1,41 @@
+"""Moves all messages of a queue in batches, so that a long queue does not block the broker.
+
+The progress is reported after each batch.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from flowctl.services.control import Control
+from flowctl.services.queues import queue_contents
+
+SLICE = 10_000
+"""Messages in a batch."""
+
+LogLine = Callable[[int, int], object]
+"""Called after each batch with the number of moved messages and the total."""
+
+
+def ignore_progress(_moved: int, _of: int) -> None:
+    """Ignore the progress."""
+
+
+def move_all(control: Control, source: str, target: str, told: LogLine = ignore_progress) -> int:
+    """Move the messages that are now ready or delayed in a queue to the end of another one; return their number.
+
+    Raises:
+        NotFound: one of the queues does not exist.
+        PublishFailed: the target is full; the messages that fit were moved.
+    """
+    moved = some = queue_contents.move(control, source, target, limit=SLICE)
+    if some < SLICE:
+        return moved
+    depth = queue_contents.depths(control, [source]).get(source)
+    left = depth.ready + depth.delayed if depth else 0
+    total = moved + left
+    while left > 0 and some:
+        told(moved, total)
+        some = queue_contents.move(control, source, target, limit=min(SLICE, left))
+        moved, left = moved + some, left - some
+    return moved

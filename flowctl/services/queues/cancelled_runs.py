@@ -1,0 +1,79 @@
+"""Dead letters of cancelled calls and runs: workers would drop them, so they are not sent again."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
+from itertools import chain
+
+from flowctl.errors import NotFound, Refused
+from flowctl.model.calls.canvas import read_pointer
+from flowctl.model.calls.messages import Message
+from flowctl.model.ids import alone
+from flowctl.model.networks.naming import DEAD
+from flowctl.services.control import Control
+from flowctl.text.formatting import plural
+
+
+def letters_to_send(
+    control: Control,
+    network: str,
+    read: Callable[[int], Sequence[Message]],
+    ids: Collection[str],
+    limit: int,
+) -> list[Message]:
+    """Return the dead letters with these IDs, the first `limit`, or all, without cancelled ones.
+
+    `read` returns the first messages of the queue, or all for 0. `network` is that of the target queue.
+
+    Raises:
+        Refused: there are such dead letters, but all of them were cancelled.
+    """
+    size = 0 if ids else limit
+    while True:
+        letters = read(size)
+        chosen = [letter for letter in letters if not ids or letter.id in ids]
+        cancelled = cancelled_ids(control, network, chosen)
+        found = [letter for letter in chosen if letter.id not in cancelled]
+        if not size or len(found) >= limit or len(letters) < size:
+            break
+        size *= 2
+    if chosen and not found:
+        call_id = chosen[0].id
+        raise Refused(
+            f"{call_id} or its run was cancelled",
+            remedy=f"flowctl replay {call_id} runs it again as a new run",
+        )
+    return found[: limit or None]
+
+
+def left_out(control: Control, queue: str, target: str = "", ids: Sequence[str] = ()) -> str:
+    """Return a sentence about the dead letters that were not sent to a queue because they were cancelled.
+
+    It is empty if there are none. With `ids`, only messages whose IDs begin with one of them count.
+    """
+    if not queue.endswith(DEAD):
+        return ""
+    letters: list[Message] = []
+    with suppress(NotFound):  # nothing was ever in the queue
+        letters = list(chain.from_iterable(control.broker.browse(queue)))
+    chosen = [letter for letter in letters if not ids or letter.id.startswith(tuple(ids))]
+    cancelled = sorted(cancelled_ids(control, (target or queue).partition(".")[0], chosen))
+    if not cancelled:
+        return ""
+    what = f"{plural(len(cancelled), 'dead letter')} left out: cancelled, or of a cancelled run"
+    return f"{what}; `flowctl replay {cancelled[0]}` runs such a call again"
+
+
+def cancelled_ids(control: Control, network: str, messages: Sequence[Message]) -> set[str]:
+    """Return the IDs of the messages that workers of a network would drop."""
+    keys = {message.id: _keys(message) for message in messages}
+    every = sorted(set().union(*keys.values()))
+    found = control.store.traffic.are_dropped(every, network=network) if every else set()
+    return {message_id for message_id, some in keys.items() if found & some}
+
+
+def _keys(message: Message) -> set[str]:
+    """Return the keys under which a message can be cancelled: its call, its run and its canvas."""
+    pointer = read_pointer(message.canvas) if message.canvas else None
+    return {alone(message.id), message.run_id, *([pointer.canvas] if pointer else [])}

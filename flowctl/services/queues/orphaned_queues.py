@@ -1,0 +1,109 @@
+"""Queues without a consumer: their socket, plug or network was removed while messages waited in them.
+
+RabbitMQ cannot list queues over AMQP, so their names come from the events of the removals. Those events
+expire; `remember` records a queue again that still holds messages then.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+from datetime import datetime
+
+from flowctl.model.calls.calls import Event
+from flowctl.model.networks.naming import dead_queue, is_trash, parked_queue
+from flowctl.model.summaries import QueueRow
+from flowctl.services.control import Control
+from flowctl.services.queues import queue_contents
+
+LEFT = "left"
+"""The role of such a queue, and the action of the event that records it."""
+_TOLD = (("network", "removed"), ("socket", "removed"), ("plug", "removed"), ("queue", LEFT))
+"""Kinds and actions of the events that name such queues."""
+_PAGE = 1000
+ASIDE = ".moving"
+"""The ending of the queue that keeps the messages of another one while the scheduler replaces it."""
+
+
+def rows(control: Control, network: str, known: Collection[str]) -> list[QueueRow]:
+    """Return the queues that are not `known` and may hold messages, in a network or in all."""
+    found = {
+        row.name: row for row in map(_parked, _networks(control)) if network in ("", row.network)
+    }
+    for event in _events(control, network):
+        found |= {row.name: row for row in _of(event)}
+    for name in control.broker.queues():
+        row = _row(name)
+        if not is_trash(name) and network in ("", row.network):
+            found.setdefault(name, row)
+    return [row for name, row in found.items() if name.removesuffix(ASIDE) not in known]
+
+
+def record(control: Control, queues: Iterable[str]) -> None:
+    """Record that these queues have no consumer."""
+    now, note = control.clock.now(), "it has no consumer, and messages wait in it"
+    rows_ = [_row(name) for name in queues]
+    control.store.events.add(
+        [
+            Event(
+                id=0,
+                at=now,
+                kind="queue",
+                object=row.name,
+                action=LEFT,
+                note=note,
+                network=row.network,
+            )
+            for row in rows_
+        ]
+    )
+
+
+def remember(control: Control, before: datetime, network: str = "") -> None:
+    """Record again the queues that still contain messages and are only known from older events.
+
+    Raises:
+        BrokerUnavailable: it does not answer, so the events are still needed.
+    """
+    latest: dict[str, datetime] = {}
+    for event in _events(control, network):
+        for row in _of(event):
+            latest[row.name] = max(event.at, latest.get(row.name, event.at))
+    old = [name for name, at in latest.items() if at < before]
+    depths = queue_contents.depths(control, old) if old else {}
+    record(control, [name for name, depth in depths.items() if depth.total])
+
+
+def _networks(control: Control) -> list[str]:
+    return [network.name for network in control.store.flows.networks()]
+
+
+def _parked(network: str) -> QueueRow:
+    return QueueRow(parked_queue(network), network, LEFT, "messages of removed plugs")
+
+
+def _row(queue: str) -> QueueRow:
+    network, _, owner = queue.partition(".")
+    return QueueRow(queue, network, LEFT, owner)
+
+
+def _events(control: Control, network: str) -> Iterator[Event]:
+    for kind, action in _TOLD:
+        last, is_more = 0, True
+        while is_more:
+            page = control.store.events.list(
+                kind=kind, action=action, network=network, since_id=last, limit=_PAGE
+            )
+            yield from page
+            is_more = len(page) == _PAGE
+            last = page[-1].id if page else 0
+
+
+def _of(event: Event) -> Iterator[QueueRow]:
+    """Yield the queues that an event names."""
+    if event.kind == "network":
+        yield _parked(event.object)
+        return
+    name = event.object if event.kind == "queue" else f"{event.network}.{event.object}"
+    yield _row(name)
+    if event.kind == "socket":
+        yield _row(dead_queue(name))

@@ -1,0 +1,409 @@
+"""Declares, lists, reads, purges and moves queues.
+
+The queues of a network are derived from its sockets and plugs; `specs_of` defines how each is declared,
+for all interfaces, workers and the scheduler.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from functools import partial
+from threading import Event
+
+from msgspec import structs
+
+from flowctl.broker.base import Depth, QueueSpec
+from flowctl.errors import BrokerUnavailable, InvalidInput, NotFound, QueueMismatch, Refused
+from flowctl.model.calls.messages import Message
+from flowctl.model.cluster.access import Right
+from flowctl.model.cluster.journal import Shift
+from flowctl.model.cluster.queue_requests import page_after
+from flowctl.model.networks.flow import Plug, Socket, Topology
+from flowctl.model.networks.limits import QueueLimits
+from flowctl.model.networks.naming import DEAD, dead_queue, nearest, target_place, with_queue
+from flowctl.model.summaries import QueueRow
+from flowctl.services import change_log
+from flowctl.services.control import Control
+from flowctl.services.object_names import scope
+from flowctl.services.queues import orphaned_queues, queue_contents, trash
+from flowctl.services.queues.bulk_move import LogLine, ignore_progress, move_all
+from flowctl.services.queues.cancelled_runs import letters_to_send
+from flowctl.services.queues.orphaned_queues import LEFT
+from flowctl.text.formatting import plural
+
+MOST_KNOWN = 2_000
+"""The maximum number of message IDs that a move records to be undoable."""
+
+PAGE = 500
+"""The size of the first page of messages."""
+
+
+def socket_specs(socket: Socket) -> list[QueueSpec]:
+    """Return how the queue of a socket and its dead letters are declared."""
+    dead = dead_queue(socket.queue)
+    return [_spec(socket.queue, socket.spec.queue, dead), QueueSpec(name=dead)]
+
+
+def plug_spec(plug: Plug) -> QueueSpec:
+    """Return how the queue of a plug is declared; expired messages go to the dead letters of the target."""
+    dead = dead_queue(".".join(target_place(plug.network, plug.spec)))
+    return _spec(plug.queue, plug.spec.queue, dead)
+
+
+def specs_of(sockets: Iterable[Socket], plugs: Iterable[Plug]) -> list[QueueSpec]:
+    """Return how all queues of these sockets and plugs are declared."""
+    found = [spec for socket in sockets for spec in socket_specs(socket)]
+    return found + [plug_spec(plug) for plug in with_queue(plugs)]
+
+
+def _spec(name: str, limits: QueueLimits, dead: str) -> QueueSpec:
+    return QueueSpec(
+        name=name,
+        ttl=limits.ttl,
+        max_length=limits.max_length,
+        dead_letter=dead if limits.ttl else "",
+    )
+
+
+def of_topology(topology: Topology) -> list[str]:
+    """Return the names of all queues of a network."""
+    return [spec.name for spec in specs_of(topology.sockets, topology.plugs)]
+
+
+def listed(control: Control, network: str = "") -> list[QueueRow]:
+    """Return all queues with their depths, which are None while the broker is unavailable."""
+    try:
+        return counted(control, network)
+    except BrokerUnavailable:
+        return rows_of(control, scope(control, network))
+
+
+def counted(control: Control, network: str = "") -> list[QueueRow]:
+    """Return all queues with their depths, including queues without a consumer that still contain messages.
+
+    Raises:
+        BrokerUnavailable: it does not answer.
+    """
+    chosen = scope(control, network)
+    rows = rows_of(control, chosen)
+    rows += orphaned_queues.rows(control, chosen, {row.name for row in rows})
+    depths = queue_contents.depths(control, [row.name for row in rows])
+    filled = [_filled(row, depths.get(row.name, Depth())) for row in rows]
+    shown = [row for row in filled if row.role != LEFT or row.held]
+    return sorted(shown, key=lambda row: row.name)
+
+
+def rows_of(control: Control, network: str = "") -> list[QueueRow]:
+    """Return the queues of all sockets and plugs, without a request to the broker."""
+    flows = control.store.flows
+    sockets, plugs = flows.sockets(network), flows.plugs(network)
+    direct = [QueueRow(item.queue, item.network, "socket", item.name) for item in sockets]
+    carried = [
+        QueueRow(item.queue, item.network, "plug", item.name, target=item.spec.target)
+        for item in with_queue(plugs)
+    ]
+    dead = [QueueRow(dead_queue(row.name), row.network, "dead", row.owner) for row in direct]
+    return sorted([*direct, *carried, *dead], key=lambda row: row.name)
+
+
+def modelled(control: Control) -> set[str]:
+    """Return the names of the queues of all sockets and plugs."""
+    return {row.name for row in rows_of(control)}
+
+
+def _filled(row: QueueRow, held: Depth) -> QueueRow:
+    return structs.replace(
+        row, ready=held.ready, unacked=held.unacked, consumers=held.consumers, delayed=held.delayed
+    )
+
+
+def waiting(control: Control, names: Iterable[str], *, with_delayed: bool = True) -> dict[str, int]:
+    """Return the number of messages of each queue that is not empty."""
+    depths = queue_contents.depths(control, names) if with_delayed else control.broker.depth(names)
+    return {name: depth.total for name, depth in sorted(depths.items()) if depth.total}
+
+
+def find(control: Control, word: str, *, dead: bool = False) -> str:
+    """Return the queue for a full queue name, a socket or a plug.
+
+    With `dead`, or if the word ends with `.dead`, return the dead letters of the socket.
+
+    Raises:
+        NotFound: there is no such queue.
+        InvalidInput: it matches queues in several networks.
+    """
+    rows = rows_of(control, "")
+    network, _, name = word.rpartition("/")
+    network = network or control.settings.network
+    dead = dead or name.endswith(DEAD)
+    role, owner = "dead" if dead else "", name.removesuffix(DEAD)
+    exact = [row.name for row in rows if row.name == name and _is_role(row, role)]
+    owned = [
+        row.name
+        for row in rows
+        if row.owner == owner and (not network or row.network == network) and _is_role(row, role)
+    ]
+    if not (exact or owned) and "." in name and queue_contents.depths(control, [name]):
+        return name  # the queue still exists after the removal of its socket or plug
+    return _only(exact or owned, word, [row.name for row in rows])
+
+
+def _is_role(row: QueueRow, role: str) -> bool:
+    return row.role == role if role else row.role != "dead"
+
+
+def _only(found: Sequence[str], word: str, known: Sequence[str]) -> str:
+    if not found:
+        raise NotFound("queue", word, near=nearest(word, known), remedy="flowctl ls queues")
+    if len(set(found)) > 1:
+        raise InvalidInput(
+            f'"{word}" is ambiguous: {", ".join(sorted(found))}', remedy="write the full name"
+        )
+    return found[0]
+
+
+def peek(control: Control, queue: str, *, limit: int = 50, offset: int = 0) -> list[Message]:
+    """Return messages of a queue, oldest first and delayed ones last, without removing them.
+
+    A queue that does not exist yet is empty.
+    """
+    control.may_read_messages(network_of(queue))
+    try:
+        return queue_contents.peek(control, queue, limit=limit, offset=offset)
+    except NotFound:
+        return []
+
+
+def browse(control: Control, queue: str) -> Iterator[list[Message]]:
+    """Yield all messages of a queue in batches, oldest first, without removing them."""
+    control.may_read_messages(network_of(queue))
+    with suppress(NotFound):
+        yield from queue_contents.browse(control, queue)
+
+
+def declare(control: Control, specs: Sequence[QueueSpec]) -> str:
+    """Declare queues; return a message if one exists with other limits.
+
+    A queue whose limits changed stays in use until the scheduler replaces it.
+    """
+    try:
+        control.broker.declare(specs)
+    except QueueMismatch as error:
+        return error.message
+    return ""
+
+
+def ensure(control: Control, names: Iterable[str]) -> None:
+    """Declare those of these queues that belong to sockets and plugs."""
+    flows, wanted = control.store.flows, set(names)
+    specs = specs_of(flows.sockets(), flows.plugs())
+    declare(control, [spec for spec in specs if spec.name in wanted])
+
+
+def purge(
+    control: Control, queue: str, *, for_good: bool = False, told: LogLine = ignore_progress
+) -> int:
+    """Move all messages of a queue to the trash; return their number.
+
+    `for_good` deletes them immediately. `told` is called with the progress.
+    """
+    control.may_write(Right.OPERATE, network_of(queue))
+    ensure(control, [queue])
+    if not waiting(control, [queue]):
+        return 0
+    command = f"flowctl queue purge {queue}"
+    if not for_good:
+        return trash.throw(control, queue, command, told=told)
+    number = _note(control, "purge", f"{command} --for-good", [queue], "")
+    count = queue_contents.purge(control, queue)
+    return _deleted(control, number, count)
+
+
+def remove(control: Control, queue: str, ids: Sequence[str], *, for_good: bool = False) -> int:
+    """Move single messages, by id or its beginning, to the trash; return how many were there.
+
+    `for_good` deletes them immediately.
+    """
+    control.may_write(Right.OPERATE, network_of(queue))
+    named = full_ids(control, queue, ids)
+    command = f"flowctl queue rm {queue} {' '.join(ids)}"
+    if not for_good:
+        return trash.throw(control, queue, command, named)
+    number = _note(control, "remove", f"{command} --for-good", [queue], "")
+    count = queue_contents.remove(control, queue, named)
+    return _deleted(control, number, count)
+
+
+def _note(control: Control, action: str, command: str, names: Sequence[str], result: str) -> int:
+    """Record a change of queues in the network of the first one."""
+    objects = tuple(f"queue/{name}" for name in names)
+    return change_log.note(control, action, command, objects, result, network=network_of(names[0]))
+
+
+def _deleted(control: Control, number: int, count: int) -> int:
+    """Write the result of a deletion into its entry in the change log, and return the count."""
+    said = f"{plural(count, 'message')} deleted permanently"
+    control.store.journal.settle(number, said, final=True)
+    return count
+
+
+def retry(control: Control, queue: str, ids: Sequence[str], *, limit: int = 0) -> dict[str, int]:
+    """Send dead letters back to the queues they came from; return how many went to each.
+
+    All go, or the first `limit`, or those with these ids, except cancelled ones (`cancelled_runs.left_out`).
+    """
+    control.may_write(Right.SEND, network_of(queue))
+    change_log.check_locks(control, [f"queue/{queue}"])
+    named, read = full_ids(control, queue, ids), partial(everything, control, queue)
+    letters = letters_to_send(control, network_of(queue), read, named, limit)
+    sent = return_letters(control, queue, letters)
+    if not sent:
+        return {}
+    said = f"{plural(sum(sent.values()), 'message')} back to {', '.join(sent)}"
+    command = " ".join(["flowctl queue retry", queue, *ids])
+    _note(control, "retry", command, [queue], said)
+    return sent
+
+
+def move(control: Control, source: str, target: str, ids: Sequence[str], *, limit: int = 0) -> int:
+    """Move messages from one queue to another and return how many.
+
+    A move of at most `MOST_KNOWN` messages can be undone while they are in the target queue. Cancelled
+    dead letters stay.
+
+    Raises:
+        Refused: the target has no consumer.
+    """
+    control.may_write(Right.OPERATE, network_of(source), network_of(target))
+    change_log.check_locks(control, [f"queue/{source}", f"queue/{target}"])
+    if source == target:
+        raise InvalidInput("source and target are the same queue")
+    if target not in modelled(control):
+        raise Refused(
+            f"{target} has no consumer: its socket or plug was removed", remedy="flowctl ls queues"
+        )
+    named = full_ids(control, source, ids) or None
+    ensure(control, [source, target])
+    command = " ".join(["flowctl queue move", source, target, *ids])
+    known = named or _few(control, source, limit)
+    if source.endswith(DEAD) or not known:
+        if not (count := _moved(control, source, target, named, limit)):
+            return 0
+        _note(control, "move", command, [source, target], f"{plural(count, 'message')} moved")
+        return count
+    shift = Shift(source=source, target=target, ids=tuple(known))
+    number = change_log.begin(control, "move", command, shift) if control.author else 0
+    count = queue_contents.move(control, source, target, ids=known)
+    control.store.journal.settle(number, f"{plural(count, 'message')} moved to {target}")
+    return count
+
+
+def _few(control: Control, queue: str, limit: int) -> list[str]:
+    """Return the IDs of the messages to move, for changes of users up to `MOST_KNOWN` messages."""
+    depth = queue_contents.depths(control, [queue]).get(queue, Depth())
+    count = depth.ready + depth.delayed
+    if control.author is None or min(count, limit or count) > MOST_KNOWN:
+        return []
+    return [message.id for message in everything(control, queue, limit)]
+
+
+def _moved(control: Control, source: str, target: str, named: list[str] | None, limit: int) -> int:
+    if source.endswith(DEAD):
+        read = partial(everything, control, source)
+        letters = letters_to_send(control, network_of(target), read, named or (), limit)
+        return send_again(control, source, target, [letter.id for letter in letters])
+    if named is None and not limit:
+        return move_all(control, source, target)
+    return queue_contents.move(control, source, target, ids=named, limit=limit)
+
+
+def return_letters(control: Control, dead: str, letters: Iterable[Message]) -> dict[str, int]:
+    """Send dead letters back to where they came from and return how many went to each queue.
+
+    Where the plug is gone that brought one, it goes to the queue of its socket.
+
+    Raises:
+        Refused: the socket is gone as well.
+    """
+    own = dead.removesuffix(DEAD)
+    origins: dict[str, list[str]] = {}
+    for letter in letters:
+        origins.setdefault(letter.origin or own, []).append(letter.id)
+    present = modelled(control)
+    if origins and own not in present:
+        raise Refused(
+            f"the socket of {dead} was removed",
+            remedy=f"flowctl queue move {dead} QUEUE, or purge it",
+        )
+    ensure(control, [*origins, own])
+    homes: dict[str, list[str]] = {}
+    for origin, ids in origins.items():
+        # The queue of a deleted plug may still exist, but has no consumer.
+        homes.setdefault(origin if origin in present else own, []).extend(ids)
+    return {home: send_again(control, dead, home, ids) for home, ids in homes.items()}
+
+
+def send_again(control: Control, dead: str, target: str, ids: Sequence[str]) -> int:
+    """Send dead letters to a queue and return how many."""
+    # With RabbitMQ a queue seems empty while another process, such as the scheduler, reads it.
+    for pause in (0.0, 0.2, 1.0) if ids else ():
+        Event().wait(pause)
+        # Reopen the record first: an outcome of a call recorded as failed would be ignored.
+        control.store.traffic.reopen(ids)
+        if count := queue_contents.move(control, dead, target, ids=ids):
+            return count
+    return 0
+
+
+def network_of(queue: str) -> str:
+    """Return the network of a queue."""
+    return queue.partition(".")[0]
+
+
+def everything(control: Control, queue: str, limit: int = 0) -> list[Message]:
+    """Return all messages of a queue, oldest first, or the first `limit`."""
+    found: list[Message] = []
+    size = PAGE
+    while page := peek(control, queue, limit=size, offset=len(found)):
+        found += page
+        if limit and len(found) >= limit:
+            return found[:limit]
+        size = min(page_after(page), limit - len(found)) if limit else page_after(page)
+    return found
+
+
+def full_ids(control: Control, queue: str, ids: Sequence[str]) -> list[str]:
+    """Return the whole ids of the messages in a queue that begin with these.
+
+    Raises:
+        NotFound: no ID of a message there starts like this.
+    """
+    if not ids:
+        return []
+    present = dict.fromkeys(message.id for message in everything(control, queue, 0))
+    found: list[str] = []
+    for wanted in ids:
+        is_whole = wanted in present  # other IDs may start with it
+        matches = [wanted] if is_whole else [name for name in present if name.startswith(wanted)]
+        if not matches:
+            raise NotFound("message", wanted, remedy=f"flowctl queue peek {queue}")
+        if len(matches) > 1:
+            raise InvalidInput(f"{len(matches)} messages begin with {wanted}")
+        found += matches
+    return found
+
+
+def delete_all(control: Control, names: Iterable[str]) -> int:
+    """Delete queues and return how many there were; their messages are moved to the trash."""
+    if not (names := list(names)):
+        return 0
+    control.may_write(Right.DEVELOP, *{network_of(name) for name in names})
+    throw_all(control, names)
+    return queue_contents.delete_all(control, names)
+
+
+def throw_all(control: Control, names: Iterable[str]) -> None:
+    """Move the messages of these queues to the trash."""
+    for name in waiting(control, names):
+        trash.throw(control, name, f"flowctl queue purge {name}")

@@ -1,0 +1,106 @@
+"""Publishes delayed messages when they are due.
+
+The leading scheduler does this for all queues. Workers do it for their own, so that delays and retries go on
+while no scheduler leads. If a process dies while it publishes, the scheduler sends the messages from the outbox.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from math import inf
+
+from msgspec import structs
+
+from flowctl.errors import BrokerUnavailable, PublishFailed
+from flowctl.failpoints import reach
+from flowctl.model.calls.messages import Timer
+from flowctl.services.control import Control
+
+BATCH = 500
+"""Timers that fire in one transaction."""
+PUBLISH_TIMEOUT = 4.0
+"""Seconds to wait for the broker; after five, the scheduler sends the messages from the outbox."""
+FULL_PAUSE = 0.5
+"""Seconds between attempts at a full queue."""
+RECHECK = 600.0
+"""Seconds after which all cancellations are applied again: a call may fail just as it is cancelled."""
+
+
+class Dispatcher:
+    """Fires timers, in one thread."""
+
+    def __init__(self, control: Control) -> None:
+        self._control = control
+        self._full: dict[str, float] = {}
+        """The monotonic time of the next attempt at each queue that has refused messages."""
+
+    def run(self, queues: Collection[str] | None = None, *, overdue: float = 0.0) -> float:
+        """Publish a batch of due messages for these queues, or for all; return the seconds until the next call.
+
+        Nothing is published unless a timer has been due for `overdue` seconds. Without timers the result is
+        infinite.
+
+        Raises:
+            BrokerUnavailable: the messages are still due.
+        """
+        timers, monotonic = self._control.store.timers, self._control.clock.monotonic
+        for queue in [queue for queue, at in self._full.items() if at <= monotonic()]:
+            del self._full[queue]
+            self._publish(timers.fire(1, [queue]))
+        left = timers.seconds_left(queues, without=self._full)
+        pause = inf if left is None else left + overdue
+        if pause <= 0:
+            self._publish(timers.fire(BATCH, queues, without=self._full))
+        return max(0.0, min(pause, FULL_PAUSE if self._full else inf))
+
+    def _publish(self, fired: Sequence[Timer]) -> None:
+        if not fired:
+            return
+        reach("timer.fired")
+        control, reasons = self._control, {}
+        try:
+            control.broker.publish([timer.outgoing for timer in fired], timeout=PUBLISH_TIMEOUT)
+        except PublishFailed as error:
+            reasons = error.reasons
+        except BrokerUnavailable:
+            # They may have arrived. As timers they stay visible, and need no scheduler.
+            repeats = [
+                structs.replace(timer, message=timer.outgoing.repeated().message) for timer in fired
+            ]
+            control.store.timers.settle([], repeats)
+            raise
+        reach("timer.published")
+        sent = [timer for timer in fired if timer.message.id not in reasons]
+        # Others stay in the outbox: the scheduler knows what to do if their queue was deleted or renamed.
+        refused = [timer for timer in fired if reasons.get(timer.message.id) in ("full", "refused")]
+        control.store.timers.settle(sent, refused)
+        again_at = control.clock.monotonic() + FULL_PAUSE
+        self._full |= {timer.queue: again_at for timer in refused}
+
+
+class CancelledTimers:
+    """Makes the timers of cancelled calls due, so that a worker records their end as for any queued call."""
+
+    def __init__(self, control: Control) -> None:
+        self._control = control
+        self._position = 0
+        """The last cancellation that was applied."""
+        self._revision: int | None = None
+        self._recheck_at = 0.0
+
+    def run(self, revision: int) -> int:
+        """Apply new cancellations, each of which changes the revision; return the number of timers."""
+        store, now = self._control.store, self._control.clock.monotonic()
+        if now >= self._recheck_at:
+            self._position, self._revision, self._recheck_at = 0, None, now + RECHECK
+        if revision == self._revision:
+            return 0
+        position, keys = store.traffic.dropped(self._position)
+        count = 0
+        if keys and store.timers.seconds_left() is not None:
+            late, older = store.traffic.unconfirmed(position)
+            if late or older:
+                return 0  # such a worker would run the call, and even before its time
+            count = store.timers.expedite(keys)
+        self._position, self._revision = position, revision
+        return count

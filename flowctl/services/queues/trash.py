@@ -1,0 +1,139 @@
+"""The trash: purged messages are kept in a separate queue for a day, and can be restored in their order.
+
+The record of a trash queue is written before the first message moves, and deleted after the last one is
+restored, so an interrupted operation can be completed. A message is confirmed in the target before it is
+removed from the source: after an interruption it may be in both, but is never lost.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+
+from flowctl.broker.base import Depth, QueueSpec
+from flowctl.errors import BrokerUnavailable, Conflict, NotFound
+from flowctl.failpoints import reach
+from flowctl.model.cluster.access import Right
+from flowctl.model.cluster.journal import Entry, Shift, Trash
+from flowctl.model.ids import new_id
+from flowctl.model.networks.naming import TRASH
+from flowctl.model.summaries import QueueRow
+from flowctl.services import change_log
+from flowctl.services.control import Control
+from flowctl.services.object_names import scope
+from flowctl.services.queues import queue_contents
+from flowctl.services.queues.bulk_move import LogLine, ignore_progress, move_all
+from flowctl.text.formatting import plural
+
+
+def throw(
+    control: Control,
+    queue: str,
+    command: str,
+    ids: Sequence[str] | None = None,
+    told: LogLine = ignore_progress,
+) -> int:
+    """Move all messages of a queue, or those with these IDs, to its trash; return their number."""
+    target = f"{queue.partition(TRASH)[0]}{TRASH}{new_id()[-8:]}"
+    who = control.who
+    trash = Trash(queue=target, origin=queue, at=control.clock.now(), who=who, entry=0)
+    shift = Shift(source=queue, target=target)
+    action = "purge" if ids is None else "remove"
+    number = change_log.begin(control, action, command, shift, trash)
+    reach("trash.recorded")
+    control.broker.declare([QueueSpec(name=target)])
+    if ids is None:
+        count = move_all(control, queue, target, told)
+    else:
+        count = queue_contents.move(control, queue, target, ids=ids)
+    reach("trash.moved")
+    if count:
+        queue_contents.end_trashed(control, target)
+    else:
+        _forget(control, target)
+    said = f"{plural(count, 'message')} moved to the trash"
+    control.store.journal.settle(number, said, final=not count)
+    return count
+
+
+def bring_back(control: Control, entry: Entry, shift: Shift) -> int:
+    """Restore the messages of a purge in their order; return their number.
+
+    Raises:
+        Conflict: its trash was emptied, or its queue no longer exists.
+    """
+    if shift.target not in {trash.queue for trash in control.store.journal.trash()}:
+        raise Conflict(f"the messages of change {entry.id} no longer exist: its trash was emptied")
+    if not entry.result:  # it was interrupted, maybe before its first message moved
+        control.broker.declare([QueueSpec(name=shift.target)])
+    try:
+        count = move_all(control, shift.target, shift.source)
+    except NotFound as error:
+        if error.name == shift.target:
+            raise Conflict(f"the messages of change {entry.id} no longer exist") from error
+        raise Conflict(
+            f"queue {shift.source} no longer exists",
+            remedy=f"flowctl queue move {shift.target} OTHER",
+        ) from error
+    reach("trash.returned")
+    _forget(control, shift.target)
+    return count
+
+
+def _forget(control: Control, queue: str) -> None:
+    if control.store.timers.counts([queue]):
+        return
+    if control.broker.delete(queue, if_empty=True) or not control.broker.depth([queue]):
+        control.store.journal.forget_trash([queue])
+
+
+def listed(control: Control, network: str = "") -> list[QueueRow]:
+    """Return the queues of purged messages, oldest first, with what they hold."""
+    found = _thrown(control, scope(control, network))
+    depths = queue_contents.depths(control, [trash.queue for trash in found])
+    return [
+        QueueRow(
+            trash.queue,
+            trash.origin.partition(".")[0],
+            "trash",
+            trash.origin,
+            (depth := depths.get(trash.queue, Depth())).ready,
+            depth.unacked,
+            delayed=depth.delayed,
+        )
+        for trash in found
+    ]
+
+
+def _thrown(control: Control, network: str) -> list[Trash]:
+    found = control.store.journal.trash()
+    return [trash for trash in found if not network or trash.origin.startswith(f"{network}.")]
+
+
+def empty(control: Control) -> int:
+    """Delete the trash of the selected network, or all, for good; return how many queues it was."""
+    network = scope(control)
+    control.may_write(Right.OPERATE, *([network] if network else control.limits()))
+    found = _thrown(control, network)
+    change_log.check_locks(control, (f"queue/{trash.origin}" for trash in found))
+    number = change_log.note(control, "empty", "flowctl queue trash --empty", (), "")
+    count = _delete(control, found)
+    control.store.journal.settle(number, f"{plural(count, 'queue')} of trash")
+    return count
+
+
+def expire(control: Control, before: datetime | None) -> int:
+    """Delete the trash that is older than a moment and return how many queues it was."""
+    return _delete(control, control.store.journal.trash(before))
+
+
+def _delete(control: Control, found: Sequence[Trash]) -> int:
+    names = [trash.queue for trash in found]
+    if not names:
+        return 0
+    try:
+        queue_contents.delete_all(control, names)
+    except BrokerUnavailable:
+        return 0  # those that are gone are forgotten the next time
+    control.store.journal.forget_trash(names)
+    return len(names)

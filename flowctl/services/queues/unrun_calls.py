@@ -1,0 +1,177 @@
+"""Ends the calls whose messages no worker will receive, so that all that wait for them learn the reason.
+
+Whoever removes messages at the broker calls this; for accounts that may only publish, that is the scheduler.
+It also finds the messages that expired or lost their consumer (`schedulerd/queues/unrun_calls.py`).
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable, Sequence
+
+from flowctl.broker.replies import reply_message
+from flowctl.errors import BrokerUnavailable, PublishFailed, StateDenied
+from flowctl.model.calls.call_events import BY_USER
+from flowctl.model.calls.messages import BROKER_REASONS, PURGED, REMOVED, Failure, Message, Outgoing
+from flowctl.model.networks.flow import PlugKind, Track
+from flowctl.model.networks.gather_paths import gathering
+from flowctl.model.networks.naming import DEAD, TRASH, parked_queue, with_queue
+from flowctl.planning.unrun_calls import Destination, UnrunCall
+from flowctl.services.control import Control
+from flowctl.services.queues.cancelled_runs import cancelled_ids
+
+log = logging.getLogger(__name__)
+
+BATCH = 500
+"""Calls that end in one transaction."""
+_BY_BROKER = {
+    "expired": "it waited in {} for longer than its ttl",
+    "delivery_limit": "it was returned to {} more often than a policy of the broker allows",
+    "maxlen": "it was the oldest in {}, whose length a policy of the broker limits",
+}
+
+
+def end_purged(control: Control, queue: str, pages: Iterable[Sequence[Message]]) -> None:
+    """End the calls of messages that a user deleted from a queue, or moved to this trash."""
+    origin, is_trash, _ = queue.partition(TRASH)
+    fate = "to the trash" if is_trash else "permanently"
+    _end(
+        control,
+        origin,
+        pages,
+        Failure(type=PURGED, message=f"a user removed it from {origin} {fate}"),
+    )
+
+
+def end_orphaned(control: Control, queue: str, pages: Iterable[Sequence[Message]]) -> None:
+    """End the calls of messages in a queue without a consumer."""
+    reason = f"its socket or plug was removed; the message stays in {queue}"
+    _end(control, queue, pages, Failure(type=REMOVED, message=reason))
+
+
+def end_cancelled(control: Control, queue: str, pages: Iterable[Sequence[Message]]) -> None:
+    """End the cancelled calls among these messages, which stay in their queue until a worker drops them."""
+    for page in pages:
+        cancelled = cancelled_ids(control, queue.partition(".")[0], page)
+        if chosen := [message for message in page if message.id in cancelled]:
+            _end(control, queue, [chosen], BY_USER)
+
+
+def end_expired(control: Control, dead: str, pages: Iterable[Sequence[Message]]) -> None:
+    """End the calls of those dead letters that the broker made."""
+    _end(control, dead, pages, None)
+
+
+def _end(
+    control: Control, queue: str, pages: Iterable[Sequence[Message]], failure: Failure | None
+) -> None:
+    network = queue.partition(".")[0]
+    destinations = _Destinations(control, network)
+    for page in pages:
+        for start in range(0, len(page), BATCH):
+            found = [
+                end
+                for message in page[start : start + BATCH]
+                if (end := _reason(queue, message, failure))
+            ]
+            if not found:
+                continue
+            cancelled = cancelled_ids(control, network, [message for message, _, _ in found])
+            calls = [
+                UnrunCall(
+                    message=message,
+                    destination=destinations.of(origin),
+                    failure=BY_USER if message.id in cancelled else reason,
+                )
+                for message, origin, reason in found
+            ]
+            try:
+                outgoing, answers = control.store.traffic.end_unrun(calls)
+            except (
+                StateDenied
+            ) as error:  # an account with more rights at the broker than its role has
+                log.warning(
+                    "cannot record that the calls of messages in %s have ended: %s", queue, error
+                )
+                return
+            if replies := [
+                reply_message(asked, answer) for asked, answer in answers if asked.reply_to
+            ]:
+                control.broker.tell(replies)
+            _publish(control, outgoing)
+
+
+def _reason(
+    queue: str, message: Message, failure: Failure | None
+) -> tuple[Message, str, Failure] | None:
+    """Return a message with the queue in which it waited and why it ended; None if a worker has ended it."""
+    if queue.endswith(DEAD):
+        if message.reason not in BROKER_REASONS:
+            return None
+        origin = message.origin or queue.removesuffix(DEAD)
+        return (
+            message,
+            origin,
+            Failure(type=message.reason, message=_BY_BROKER[message.reason].format(origin)),
+        )
+    is_parked = queue == parked_queue(queue.partition(".")[0])
+    return (message, (is_parked and message.origin) or queue, failure) if failure else None
+
+
+def _publish(control: Control, outgoing: Sequence[Outgoing]) -> None:
+    """Publish messages of the outbox; the scheduler sends those that are left."""
+    if not outgoing:
+        return
+    try:
+        control.broker.publish(outgoing)
+    except PublishFailed as error:
+        outgoing = [sent for sent in outgoing if sent.message.id not in error.reasons]
+    except BrokerUnavailable:
+        return
+    control.store.traffic.sent(outgoing)
+
+
+class _Destinations:
+    """The sockets that the queues of a network lead to."""
+
+    def __init__(self, control: Control, network: str) -> None:
+        flows, self._network = control.store.flows, network
+        self._sockets = {socket.name: socket for socket in flows.sockets(network)}
+        self._plugs = flows.plugs(network)
+        self._links = control.store.traffic.plugs_from(network)
+        self._tracks = {
+            processor.name: processor.spec.track for processor in flows.processors(network)
+        }
+        self._gathering = gathering([plug.spec for plug in self._plugs])
+        self._known: dict[str, Destination] = {}
+
+    def of(self, queue: str) -> Destination:
+        """Return the destination of a queue, whose socket or plug may be removed."""
+        if queue not in self._known:
+            self._known[queue] = self._find(queue)
+        return self._known[queue]
+
+    def _find(self, queue: str) -> Destination:
+        inbound = next((plug for plug in with_queue(self._plugs) if plug.queue == queue), None)
+        name = inbound.spec.target if inbound else self._named_socket(queue)
+        gather = inbound.spec.gather if inbound else ""
+        outbound = [plug for plug in self._plugs if plug.spec.source == name]
+        outbound_links = [plug for plug in self._links if plug.spec.source == name]
+        return Destination(
+            queue=queue,
+            network=self._network,
+            socket=name,
+            track=self._tracks.get(name.partition(".")[0], Track.ALL),
+            error_plugs=[
+                plug for plug in (*outbound, *outbound_links) if plug.spec.kind is PlugKind.ERROR
+            ],
+            gathering_plugs=[plug for plug in outbound if plug.name in self._gathering],
+            gather=gather,
+            generator=self._sockets[gather].id if gather in self._sockets else "",
+        )
+
+    def _named_socket(self, queue: str) -> str:
+        """Return the socket in the name of a queue: its own, or the target of a removed plug."""
+        name = queue.removeprefix(f"{self._network}.")
+        targets = [socket for socket in self._sockets if f"-{socket}." in f"{name}."]
+        return name if name.count(".") < 2 else max(targets, key=len, default=name)

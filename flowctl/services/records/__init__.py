@@ -1,0 +1,1 @@
+"""Recorded calls: their pages, their retention, and the history of their changes."""

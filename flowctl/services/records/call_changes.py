@@ -1,0 +1,83 @@
+"""Locks and history for changes of recorded calls, which belong to their processors."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Call
+from flowctl.model.cluster.access import Right
+from flowctl.services import change_log
+from flowctl.services.control import Control
+from flowctl.services.networks import renames
+from flowctl.text.formatting import plural
+
+MOST_NAMED = 20
+"""Calls that an entry of the history names."""
+
+
+def delete(control: Control, wanted: CallFilter) -> int:
+    """Delete the records of calls with their results, and return their number.
+
+    Raises:
+        Refused: another person locked the processor of one.
+    """
+    control.may_write(Right.OPERATE, *([wanted.network] if wanted.network else control.limits()))
+    check_locks_of(control, wanted)
+    objects = (f"call/{wanted.text}",) if wanted.text else ()
+    command = "flowctl delete calls"
+    number = change_log.note(control, "remove", command, objects, "", network=wanted.network)
+    count = control.store.traffic.delete_calls(wanted)
+    control.store.journal.settle(number, f"{plural(count, 'recorded call')} deleted")
+    return count
+
+
+def check_locks_of(control: Control, wanted: CallFilter) -> None:
+    """Refuse a change of the calls that match a filter if another person locked the processor of one."""
+    if control.store.journal.locks():  # of all networks: records keep former names
+        check_locks(control, control.store.traffic.representatives(wanted, renames.times(control)))
+
+
+def check_locks(control: Control, calls: Sequence[Call]) -> None:
+    """Refuse a change of calls if another person locked the processor of one."""
+    for network, (_, processors) in _by_network(control, calls).items():
+        change_log.check_locks(control, processors, network)
+
+
+def record(
+    control: Control,
+    action: str,
+    command: str,
+    calls: Sequence[Call],
+    subject: str = "",
+    result: str = "",
+    *,
+    queues: Iterable[str] = (),
+) -> dict[int, list[Call]]:
+    """Write an entry for each network of these calls, and return the calls by the number of their entry.
+
+    It names the `subject`, such as `run/ID`, or else the first calls; and those of `queues` in its network.
+
+    Raises:
+        Refused: another person locked the processor of one.
+    """
+    numbers = {}
+    for network, (some, processors) in (_by_network(control, calls) or {"": ([], [])}).items():
+        named = [subject] if subject else [f"call/{call.id}" for call in some[:MOST_NAMED]]
+        changed = [f"queue/{name}" for name in queues if name.startswith(f"{network}.")]
+        objects = (*named, *processors, *changed)
+        numbers[change_log.note(control, action, command, objects, result, network=network)] = some
+    return numbers
+
+
+def _by_network(control: Control, calls: Sequence[Call]) -> dict[str, tuple[list[Call], list[str]]]:
+    """Return calls and their processors (`processor/NAME`) by network, under the present names."""
+    found: dict[str, tuple[list[Call], list[str]]] = {}
+    present = renames.present_sockets(control, calls)
+    for call in calls:
+        network, socket = present[call.id]
+        some, processors = found.setdefault(network, ([], []))
+        some.append(call)
+        if (processor := f"processor/{socket.partition('.')[0]}") not in processors:
+            processors.append(processor)
+    return found

@@ -1,0 +1,70 @@
+"""Recorded calls and runs, read page by page; each page starts after the last row of the previous one.
+
+No row is repeated or skipped while calls arrive, and only one page is kept in memory.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from datetime import timedelta
+
+from msgspec.structs import replace
+
+from flowctl.errors import StateDenied
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Call, Result
+from flowctl.model.summaries import RunRow
+from flowctl.services.control import Control
+
+ROWS = 500
+"""Rows of a page."""
+SMALL = 1024
+"""The maximum size of a result that is shown in a listing."""
+_LATE = timedelta(minutes=1)
+"""How long after its receipt the first record of a call may appear."""
+
+
+def pages(control: Control, wanted: CallFilter) -> Iterator[list[Call]]:
+    """Yield all calls that a filter matches, in its order; `limit` and `offset` are ignored."""
+    wanted = replace(wanted, limit=ROWS)
+    found, place = control.store.traffic.calls_after(wanted)
+    yield found
+    while place is not None:
+        found, place = control.store.traffic.calls_after(wanted, place)
+        yield found
+
+
+def small_results(control: Control, found: Sequence[Call]) -> dict[str, Result]:
+    """Return the results of at most `SMALL` bytes of these calls, by the id of the call.
+
+    An account that may not read payloads gets none.
+    """
+    ids = [call.id for call in found if call.size <= SMALL]
+    with suppress(StateDenied):
+        kept = control.store.traffic.small_results(ids, SMALL) if ids else []
+        return {result.call_id: result for result in kept}
+    return {}
+
+
+def runs(control: Control, network: str = "", *, far: int = 0) -> Iterator[RunRow]:
+    """Yield runs, the one of the newest call first; `far` limits how many calls are read."""
+    settled = control.clock.now() - _LATE
+    to_come: dict[str, int] = {}
+    """How many calls of each run that was yielded are still to be read."""
+    seen = 0
+    for found in pages(control, CallFilter(network=network)):
+        unknown = {call.run_id for call in found} - to_come.keys()
+        totals = {run.id: run for run in control.store.traffic.run_totals(list(unknown))}
+        for call in found:
+            if call.run_id not in to_come:
+                if call.run_id not in totals:  # its calls were deleted meanwhile
+                    continue
+                to_come[call.run_id] = totals[call.run_id].calls
+                yield totals[call.run_id]
+            to_come[call.run_id] -= 1
+            if to_come[call.run_id] <= 0 and call.received_at and call.received_at < settled:
+                del to_come[call.run_id]
+        seen += len(found)
+        if 0 < far <= seen:
+            return

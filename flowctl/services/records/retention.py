@@ -1,0 +1,192 @@
+"""Deletes old records in small batches, which do not block other transactions.
+
+The retention time of each kind is set by a user (`flowctl gc --keep`), else by an option of the leading
+scheduler, else it is the default. It is stored in the state database.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import datetime, timedelta
+from math import inf
+
+from flowctl.errors import BrokerUnavailable, InvalidInput
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.cluster.access import Right
+from flowctl.model.cluster.retention import AGES, OF_NETWORKS, Age, Collected
+from flowctl.model.networks.naming import nearest
+from flowctl.services import change_log
+from flowctl.services.control import Control
+from flowctl.services.queues import orphaned_queues, trash
+from flowctl.services.records import call_changes
+from flowctl.text.formatting import duration
+
+BATCH = 500
+LONGEST_QUEUED = timedelta(days=90)
+"""What was cancelled is remembered for so long at least: its messages may still lie in queues."""
+
+
+def ages(control: Control) -> list[Age]:
+    """Return the retention time of each kind of record."""
+    said = {age.kind: age for age in control.store.retention.ages()}
+    return [said.get(kind, Age(kind=kind, seconds=seconds)) for kind, seconds in AGES.items()]
+
+
+def follow(control: Control, told: Mapping[str, float]) -> list[Age]:
+    """Store the options of the scheduler, and return the times in effect; those of users have priority."""
+    held = {age.kind: age for age in control.store.retention.ages()}
+    news = {
+        kind: seconds
+        for kind, seconds in told.items()
+        if kind not in held or (not held[kind].who and held[kind].seconds != seconds)
+    }
+    if news:
+        control.store.retention.propose(news)
+    return ages(control)
+
+
+def keep(control: Control, kind: str, seconds: float) -> None:
+    """Set the retention time of a kind of record; 0 restores the time of the scheduler.
+
+    Raises:
+        InvalidInput: there is no such kind.
+    """
+    control.may_write()
+    check([kind])
+    who = control.who or "unknown"
+    if seconds:
+        control.store.retention.say(Age(kind=kind, seconds=seconds, who=who))
+    else:
+        control.store.retention.take_back(kind)
+    held = f"for {duration(seconds)}" if seconds else "for the time set by the scheduler"
+    command = f"flowctl gc --keep {kind}={f'{seconds:g}s' if seconds else ''}"
+    change_log.note(control, "keep", command, (), f"{kind} are kept {held}")
+
+
+def check(kinds: Sequence[str], network: str = "") -> None:
+    """Refuse unknown kinds, and with a network the kinds that do not belong to one.
+
+    Raises:
+        InvalidInput: one is unknown, or does not belong to networks.
+    """
+    for kind in kinds:
+        if kind not in AGES:
+            near = nearest(kind, AGES)
+            hint = f' (did you mean "{near}"?)' if near else ""
+            raise InvalidInput(f'unknown kind of record "{kind}"{hint}', remedy=", ".join(AGES))
+        if network and kind not in OF_NETWORKS:
+            raise InvalidInput(
+                f"{kind} belong to no network",
+                remedy=f"with a network use {', '.join(OF_NETWORKS)}",
+            )
+
+
+def survey(control: Control, wanted: Sequence[Age], network: str = "") -> list[Collected]:
+    """Return the records that would be deleted now."""
+    now = control.clock.now()
+    return [
+        _collected(age, control.store.retention.older(age.kind, _before(now, age), network))
+        for age in wanted
+    ]
+
+
+def collect(
+    control: Control,
+    wanted: Sequence[Age],
+    network: str = "",
+    deadline: float = inf,
+    *,
+    with_cancellations: bool = False,
+) -> list[Collected]:
+    """Delete old records; calls that remain at `deadline` (monotonic) are deleted the next time.
+
+    The scheduler does this also in read-only mode, and only it deletes cancellations as well: operators may not.
+    """
+    now = control.clock.now()
+    found: list[Collected] = []
+    for age in wanted:
+        before = _before(now, age)
+        if age.kind == "calls":
+            count = _remove_calls(control, before, network, deadline, with_cancellations)
+        else:
+            count = _remove(control, age.kind, before, network)
+        found.append(_collected(age, count))
+    return found
+
+
+def collect_now(control: Control, wanted: Sequence[Age], network: str = "") -> list[Collected]:
+    """Delete old records for a user, and write an entry into the history if there were any.
+
+    Raises:
+        Refused: they include calls or messages that have not expired, and that another person locked.
+    """
+    control.refuse_readonly()
+    now, kept = control.clock.now(), {age.kind: age.seconds for age in ages(control)}
+    for age in wanted:
+        if age.kind in ("calls", "trash"):
+            control.may_write(Right.OPERATE, *([network] if network else control.limits()))
+        else:
+            control.may_write()
+        if age.seconds >= kept[age.kind]:
+            continue
+        if age.kind == "calls":
+            older = CallFilter(network=network, until=_before(now, age))
+            call_changes.check_locks_of(control, older)
+        elif age.kind == "trash":
+            thrown = control.store.journal.trash(_before(now, age))
+            change_log.check_locks(control, (f"queue/{item.origin}" for item in thrown))
+    found = collect(control, wanted, network)
+    if counts := ", ".join(f"{part.kind}: {part.count:,}" for part in found if part.count):
+        result = f"old records deleted ({counts})"
+        change_log.note(control, "gc", "flowctl gc", (), result, network=network)
+    return found
+
+
+def release_space(control: Control) -> int:
+    """Return the space of deleted records to the disk, and the number of bytes.
+
+    Raises:
+        Refused: that is not possible now.
+    """
+    control.refuse_readonly()
+    return control.store.disk_space.release()
+
+
+def _before(now: datetime, age: Age) -> datetime:
+    return now - timedelta(seconds=age.seconds)
+
+
+def _collected(age: Age, count: int) -> Collected:
+    return Collected(kind=age.kind, older_than=age.seconds, who=age.who, count=count)
+
+
+def _remove(control: Control, kind: str, before: datetime, network: str) -> int:
+    store = control.store
+    if kind == "events":
+        return _remove_events(control, before, network)
+    if kind == "samples":
+        return store.scheduling.expire(before)
+    if kind == "trash":
+        return trash.expire(control, before)
+    return store.journal.expire(before, network)
+
+
+def _remove_events(control: Control, before: datetime, network: str) -> int:
+    try:
+        orphaned_queues.remember(control, before, network)
+    except BrokerUnavailable:
+        return 0  # they are needed to find the queues that have no reader
+    return control.store.events.expire(before, network)
+
+
+def _remove_calls(
+    control: Control, before: datetime, network: str, deadline: float, with_cancellations: bool
+) -> int:
+    traffic = control.store.traffic
+    if with_cancellations:
+        traffic.forget_dropped(min(before, control.clock.now() - LONGEST_QUEUED))
+    total, gone = 0, BATCH
+    while gone == BATCH and control.clock.monotonic() < deadline:
+        gone = traffic.expire(before, BATCH, network, with_cancellations=with_cancellations)
+        total += gone
+    return total

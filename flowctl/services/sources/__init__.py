@@ -1,0 +1,1 @@
+"""The code of processors outside the recipe: git sources and images."""

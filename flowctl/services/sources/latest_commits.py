@@ -1,0 +1,71 @@
+"""A restart moves git sources to the latest commit of their ref, which makes a version of the network."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from typing import TypeVar
+
+from msgspec.structs import replace
+
+from flowctl.errors import Denied, Refused
+from flowctl.model.cluster.access import Right
+from flowctl.model.networks.flow import NetworkSpec, Processor, Source
+from flowctl.recipe.changes.diff import diff
+from flowctl.services import change_log
+from flowctl.services.control import Control
+
+T = TypeVar("T")
+
+
+def restart_with_latest(
+    control: Control, found: Sequence[Processor], command: str, restart: Callable[[], T]
+) -> T:
+    """Move the commits of these processors of one network and call `restart`, in one transaction.
+
+    A commit stays if the user may not change code, or if its ref cannot be read. Copies follow their original.
+    """
+    fixed = [item for item in found if item.spec.source.commit and item.spec.original is None]
+    latest = _latest(control, fixed) if fixed else []
+
+    def work() -> T:
+        for processor, source in latest:
+            _move(control, processor, source, command)
+        return restart()
+
+    return control.store.journal.locked(work) if latest else restart()
+
+
+def _latest(control: Control, found: Sequence[Processor]) -> list[tuple[Processor, Source]]:
+    from flowctl.services.sources.planned_code import Origin, PlannedCode
+
+    try:
+        control.may_write(Right.DEVELOP, found[0].network)
+    except Denied:
+        return []
+    code, moved = PlannedCode(control, Origin.RECIPE, lambda _file: None), []
+    for processor in found:
+        source = processor.spec.source
+        with suppress(Refused):  # the ref was deleted
+            if (commit := code.latest(processor.spec)) not in ("", source.commit):
+                moved.append((processor, replace(source, commit=commit)))
+    return moved
+
+
+def _move(control: Control, was: Processor, source: Source, command: str) -> None:
+    flows, network = control.store.flows, was.network
+    present = flows.processor(was.name, network)
+    if present.spec.source != was.spec.source:
+        return  # another user has changed it since the repository was read
+    spec = replace(present.spec, source=source)
+    changes = diff(
+        *(NetworkSpec(name=network, processors=(item,)) for item in (present.spec, spec))
+    )
+    change_log.on_network(
+        control,
+        network,
+        "update",
+        command,
+        lambda: flows.replace_spec(present, spec),
+        changes=changes,
+    )

@@ -1,0 +1,1 @@
+"""Accounts and tokens, and the rules by which Postgres enforces their rights."""

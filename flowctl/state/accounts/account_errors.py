@@ -1,0 +1,76 @@
+"""Errors of Postgres about missing privileges, in terms of rights and roles."""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+from flowctl.errors import StateDenied
+from flowctl.model.cluster.access import RIGHTS, Right, Role
+from flowctl.state.accounts.account_rules import RULES, Rule
+from flowctl.state.db.account_payloads import PayloadsHidden
+
+_TABLE = re.compile(r'permission denied for table (\w+)|policy for table "(\w+)"')
+_WRITTEN = re.compile(r'"(\w+)" = ')
+_COLUMNS = re.compile(r"(\w+)(?: \((.*?)\))?(?:, |$)")
+_VERBS = {"INSERT": "add rows to", "UPDATE": "change", "DELETE": "delete from"}
+
+
+def explained(error: Any, place: str) -> StateDenied:
+    """Return the error for a statement that the server refused (SQLSTATE 42501)."""
+    said = str(error.diag.message_primary or error)
+    cursor = error.cursor
+    user = cursor.connection.info.user if cursor is not None else "the database role"
+    query = (getattr(cursor, "query", None) or b"").decode(errors="replace")
+    found = _TABLE.search(said)
+    if found is None or (rule := RULES.get(found[1] or found[2])) is None:
+        other = "connect as the owner of the tables, or use an account with another role"
+        remedy = error.diag.message_hint or other
+        return StateDenied(f"{place}: {said}", remedy=remedy)
+    if found[2]:
+        return StateDenied(
+            f"{user} is limited to other networks",
+            remedy="name one of your networks with --network (flowctl whoami)",
+        )
+    is_payload = any(re.search(f'"{column}"(?! AS)', query) for column in rule.payloads)
+    if is_payload and query.startswith("SELECT"):
+        return PayloadsHidden(
+            f"{user} may not read the inputs and results of calls",
+            remedy=f"an administrator can allow it: flowctl user update {user} --payloads visible",
+        )
+    right = _missing(rule, query)
+    verb = _VERBS.get(query.partition(" ")[0], "read")
+    if not right:
+        return StateDenied(
+            f"{user} may not {verb} the table {found[1]} of {place}",
+            remedy="use an account with another role (flowctl user update)",
+        )
+    name, _, everywhere = right.partition(" ")
+    if everywhere:
+        return StateDenied(
+            f'{user} lacks the right "{name}" in all networks: hosts belong to none',
+            remedy="use an account that is not limited to networks",
+        )
+    return StateDenied(
+        f'{user} lacks the right "{name}"',
+        remedy=f"an administrator can grant it: flowctl user update {user} --role {_role(name)}",
+    )
+
+
+def _missing(rule: Rule, query: str) -> str:
+    """Return the lowest right of people that permits a statement; empty if none does."""
+    verb = "UPDATE" if query.endswith("FOR UPDATE") else query.partition(" ")[0]
+    if verb not in _VERBS:
+        return rule.reads
+    columns = set(_WRITTEN.findall(query.partition(" WHERE ")[0])) if verb == "UPDATE" else set()
+    for right in Right:
+        for name in (right, f"{right} everywhere"):
+            for privilege, listed in _COLUMNS.findall(rule.writes.get(name, "")):
+                if privilege == verb and (not listed or columns <= set(listed.split(", "))):
+                    return name
+    return ""
+
+
+def _role(right: str) -> Role:
+    """Return the lowest role with a right."""
+    return next(role for role, rights in RIGHTS.items() if right in rights)

@@ -1,0 +1,428 @@
+"""What the database server lets accounts do with each table: the only place that decides it.
+
+`account_sql.py` turns these rules into grants and row-level security. An account has the rights of
+its role; one that is not limited to networks also has each right "everywhere". The roles `agent`,
+`scheduler` and `api` are rights as well: what only these programs do.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from flowctl.model.calls.call_events import BATCH, ORPHANED, STARTED
+from flowctl.model.cluster.event_documents import EMITTED
+from flowctl.state.accounts.account_hosts import CONTINUED, HAS_FUNCTIONS, HOSTS, OF_HOST, reports
+
+NETWORKS = "((SELECT flowctl_networks())::text[])"
+"""The networks of the present account; NULL if it is not limited. Evaluated once per statement."""
+_NO_PERSON = "NOT (SELECT flowctl_is_person())"
+"""Whether the account is that of an agent or scheduler, or the role has no account."""
+
+_RUNS_CALLS = f"{_NO_PERSON} AND (SELECT flowctl_may('agent') OR NOT flowctl_may('scheduler'))"
+_ENDS_CALLS = (
+    f"(SELECT flowctl_may('scheduler') OR flowctl_may('administer') AND {NETWORKS} IS NULL)"
+)
+"""Whether the account deletes messages at the broker, and so records the ends of calls without a worker."""
+
+
+def _limited(condition: str) -> str:
+    """Return a condition that applies only to accounts limited to networks."""
+    return f"{NETWORKS} IS NULL OR {condition}"
+
+
+def _named(column: str) -> str:
+    return _limited(f"{column} = ANY ({NETWORKS})")
+
+
+def _begins(column: str) -> str:
+    """Return the condition that a full name such as `shop.price.total` is in these networks."""
+    return _limited(f"split_part({column}, '.', 1) = ANY ({NETWORKS})")
+
+
+def _refers(column: str, table: str, key: str) -> str:
+    """Return the condition that the account sees the row of another table that this one belongs to."""
+    return _limited(f"EXISTS (SELECT 1 FROM {table} AS owner WHERE owner.{key} = {column})")
+
+
+def _mentions_none(texts: str) -> str:
+    """Return the condition that no text of a query names a socket of another network.
+
+    Such a socket is `network/processor.socket`.
+    """
+    return _limited(
+        f"NOT EXISTS (SELECT 1 FROM {texts} AS found (text),"
+        r" regexp_matches(found.text, '([\w-]+)/[\w-]+\.[\w-]', 'g') AS named"
+        f" WHERE named[1] <> ALL ({NETWORKS}))"
+    )
+
+
+class Rule(NamedTuple):
+    """The access to one table."""
+
+    rows: str
+    """The SQL condition for the rows that an account can read and write; empty for all."""
+    writes: dict[str, str]
+    """Privileges by right, as in GRANT."""
+    reads: str = "read"
+    """The right that reading requires; empty if every account may read."""
+    payloads: tuple[str, ...] = ()
+    """Columns that accounts without access to payloads cannot read."""
+    checks: str = ""
+    """A further condition for rows that are written: workers call what these rows name."""
+    limits: dict[str, str] = {}
+    """Further SQL conditions by statement: for the new row of an INSERT, else for the present row."""
+    updated: str = ""
+    """The condition for the new row of an UPDATE; if empty, that for its present row."""
+    author: str = ""
+    """The column for which the server enters the account that writes a row."""
+
+
+_EVENTS = f"""CASE
+    WHEN kind = '{BATCH}' THEN note LIKE '["","",%'
+    WHEN kind = 'call' THEN action NOT IN ('{STARTED}', '{ORPHANED}')
+    WHEN action = 'renaming' THEN flowctl_may('develop')
+        AND (kind <> 'queue' OR ({_begins("object")}) AND ({_begins("note")}))
+    ELSE kind <> 'queue' OR {_begins("object")}
+END"""
+"""Events by people. Workers count the starts of a call, and the scheduler moves the messages of renamed
+queues, so people report neither the calls of workers nor new names in other networks."""
+_WRITER_REPORTS = reports("split_part(note, '\"', 4)")
+"""The note of a batch begins with the names of the worker and its agent: `["w","a",`."""
+_ALL = "INSERT, UPDATE, DELETE"
+_CANVAS = {
+    "send": _ALL,
+    "agent": _ALL,
+    "operate": "DELETE",
+    "scheduler": _ALL,
+    "administer": "DELETE",
+}
+"""A sender starts a canvas, workers continue it, the scheduler fails it when a step expires, and it is deleted with its calls."""
+_STAMP = "receipt, updated_at"
+
+RULES: dict[str, Rule] = {
+    "schema_version": Rule("", {}, reads=""),
+    # Requests for logs increase the revision, too. Others are positions in the events, and totals of calls.
+    "counter": Rule(
+        "name = 'revision' OR flowctl_may('scheduler') OR flowctl_may('api') OR flowctl_may('administer')",
+        {"read": "UPDATE (value)", "scheduler": "INSERT, UPDATE, DELETE"},
+    ),
+    "token": Rule("", {"administer": _ALL, "api": "SELECT"}, "administer", author="created_by"),
+    "account": Rule(
+        "name = session_user::text OR flowctl_may('administer') OR flowctl_may('api')",
+        {"administer": _ALL},
+        reads="",
+        author="created_by",
+    ),
+    # Whoever adds a key can decrypt the values that others set later, in all networks.
+    "secret_key": Rule("", {"administer everywhere": "INSERT, DELETE"}),
+    "secret": Rule(_named("network"), {"develop": _ALL}, author="updated_by"),
+    # Others insert this code into their networks.
+    "library": Rule("", {"develop everywhere": "INSERT, DELETE"}, author="created_by"),
+    "object_lock": Rule(
+        _named("network"),
+        {
+            "operate": "INSERT, DELETE",
+            "develop": "UPDATE (name)",
+            "agent": "DELETE",
+            "scheduler": "DELETE",
+        },
+        author="locked_by",
+    ),
+    "network": Rule(
+        _named("name"),
+        {
+            "operate": f"UPDATE (revision, {_STAMP})",
+            "scheduler": f"UPDATE (revision, {_STAMP})",
+            "develop": _ALL,
+        },
+    ),
+    "agent_spec": Rule(_named("network"), {"develop": _ALL}),
+    # A trigger limits what `operate` and the daemons change in `spec`, and what agents delete.
+    "processor": Rule(
+        _named("network"),
+        {
+            "operate": f"UPDATE (spec, restarts, requested_status, closed, {_STAMP})",
+            "develop": _ALL,
+            "agent": "DELETE",
+            "scheduler": f"UPDATE (spec, status, error, deployed_cpus, running_cpus, {_STAMP}), DELETE",
+        },
+        checks=_mentions_none("(VALUES (spec::jsonb ->> 'canvas'))"),
+    ),
+    "task": Rule(
+        _named("network"),
+        {"develop": _ALL, "agent": "INSERT, DELETE"},
+        limits=dict.fromkeys(("INSERT", "DELETE"), HAS_FUNCTIONS),
+    ),
+    "socket": Rule(_named("network"), {"develop": _ALL}, checks=_begins("queue")),
+    "plug": Rule(
+        _named("network"),
+        {"develop": _ALL},
+        checks=f"({_begins('queue')}) AND ("
+        + _mentions_none("(VALUES (spec::jsonb ->> 'source'), (spec::jsonb ->> 'target'))")
+        + ")",
+    ),
+    # Hosts serve all networks, so an account limited to some of them does not stop one.
+    # Triggers check which agents an account reports.
+    "node": Rule(
+        "",
+        {
+            "operate everywhere": "DELETE",
+            "agent": "INSERT, UPDATE (hostname, boot_id, resources)",
+        },
+    ),
+    "agent": Rule(
+        "",
+        {
+            "operate everywhere": f"UPDATE (requested_status, status, {_STAMP}), DELETE",
+            "develop everywhere": f"UPDATE (requested_status, status, {_STAMP})",
+            "agent": "INSERT, UPDATE (cpus, labels, resources, heartbeat_at, sentence, port, pid, version, status)",
+            "scheduler": "UPDATE (status)",
+        },
+    ),
+    "deployment": Rule(
+        _named("network"),
+        {
+            "operate": f"UPDATE (requested_status, {_STAMP})",
+            "operate everywhere": "DELETE",
+            "develop": _ALL,
+            "agent": "UPDATE (status, reason, failed_version), DELETE",
+            "scheduler": _ALL,
+        },
+        limits=dict.fromkeys(("UPDATE", "DELETE"), OF_HOST),
+    ),
+    "worker": Rule(
+        _named("network"),
+        {"operate": "UPDATE (doomed)", "develop": "UPDATE (processor)", "agent": _ALL},
+        limits=dict.fromkeys(("INSERT", "UPDATE", "DELETE"), OF_HOST),
+    ),
+    "call": Rule(
+        _named("network"),
+        {
+            "send": "INSERT, UPDATE",
+            "operate": "DELETE",
+            "develop": "UPDATE, DELETE",
+            "administer": "DELETE",
+            "agent": "INSERT, UPDATE",
+            "scheduler": _ALL,
+        },
+        payloads=("input", "output", "failure"),
+        # People record only canvases, which have the name of a pattern instead of a socket.
+        limits={
+            "INSERT": f"({OF_HOST}) AND"
+            f" ({_RUNS_CALLS} OR worker = '' AND agent = '' AND (position('.' IN socket) = 0 OR {_ENDS_CALLS}))",
+            # A host continues the calls of others, but does not change their outcome.
+            "UPDATE": f"{OF_HOST} OR status <> 'finished'",
+        },
+        updated=f"{OF_HOST} OR status IN {CONTINUED}",
+    ),
+    "result": Rule(
+        _refers("result.call_id", "call", "id"),
+        {
+            "send": "INSERT",
+            "operate": "DELETE",
+            "develop": "DELETE",
+            "administer": "DELETE",
+            "agent": "INSERT",
+            "scheduler": "INSERT, DELETE",
+        },
+        payloads=("body",),
+        # A canvas may end when it is sent, or with a step that expired.
+        limits={
+            "INSERT": f"{_RUNS_CALLS} OR EXISTS (SELECT 1 FROM call WHERE id = call_id AND (worker = ''"
+            f" AND call.xmin = pg_current_xact_id()::xid OR status = 'waiting' AND {_ENDS_CALLS}))"
+        },
+    ),
+    "outbox": Rule(
+        _begins("queue"),
+        {
+            "send": "INSERT, DELETE",
+            "develop": "DELETE",
+            "agent": "INSERT, DELETE",
+            "scheduler": "INSERT, DELETE",
+        },
+        payloads=("outgoing",),
+    ),
+    # People only add timers: the scheduler moves and deletes them on request, as the messages of queues.
+    "timer": Rule(
+        _begins("queue"),
+        {
+            "read": "SELECT (message_id, attempt, queue, due_at, place, in_trash, run_id, canvas)",
+            "send": "INSERT",
+            "administer everywhere": "UPDATE, DELETE",
+            "agent": f"SELECT, {_ALL}",
+            "scheduler": f"SELECT, {_ALL}",
+        },
+        reads="operate",
+        payloads=("message",),
+    ),
+    "claim": Rule(
+        _begins("queue"),
+        {"send": "DELETE", "develop": "DELETE", "agent": _ALL, "scheduler": "DELETE"},
+        payloads=("message",),
+        # Otherwise the message of a running call would be lost with its worker.
+        limits={"DELETE": f"{_NO_PERSON} OR flowctl_may('develop')"},
+    ),
+    "cancel": Rule(
+        _refers("cancel.call_id", "call", "id"),
+        {
+            "send": "INSERT, DELETE",
+            "operate": "DELETE",
+            "administer": "DELETE",
+            "agent": "DELETE",
+            "scheduler": "DELETE",
+        },
+    ),
+    # Only IDs, also of calls that no record assigns to a network. Those that begin with the name of a
+    # network and a colon apply to its messages only; all others to the messages of all networks.
+    "dropped": Rule(
+        _limited(f"position(':' IN id) = 0 OR split_part(id, ':', 1) = ANY ({NETWORKS})"),
+        {"send": "INSERT", "administer": "DELETE", "scheduler": "DELETE"},
+        limits={"INSERT": _limited(f"split_part(id, ':', 1) = ANY ({NETWORKS})")},
+    ),
+    "slot": Rule(
+        _begins("socket"),
+        {
+            "send": "DELETE",
+            "operate": "DELETE",
+            "develop": "UPDATE (socket, argument), DELETE",
+            "administer": "DELETE",
+            "agent": _ALL,
+            "scheduler": "INSERT, DELETE",
+            "administer everywhere": "INSERT",
+        },
+        payloads=("message",),
+    ),
+    "gathering": Rule(
+        _begins("socket"),
+        {
+            "send": "DELETE",
+            "develop": "UPDATE (socket), DELETE",
+            "agent": _ALL,
+            "scheduler": "INSERT, DELETE",
+            "administer everywhere": "INSERT",
+        },
+    ),
+    "firing": Rule(
+        _begins("socket"),
+        {
+            "send": "DELETE",
+            "operate": "DELETE",
+            "develop": "UPDATE (socket, argument), DELETE",
+            "administer": "DELETE",
+            "agent": _ALL,
+            "scheduler": "INSERT, DELETE",
+            "administer everywhere": "INSERT",
+        },
+        payloads=("message",),
+    ),
+    "canvas": Rule(
+        _limited(f"canvas::json ->> 'network' = ANY ({NETWORKS})"),
+        _CANVAS,
+        checks=_limited(
+            f"split_part(canvas::json ->> 'exit', '.', 1) = ANY ({NETWORKS} || ARRAY[''])"
+        )
+        + ") AND ("
+        + _mentions_none(
+            "(SELECT step #>> '{}' FROM jsonb_path_query(canvas::jsonb, 'lax $.program.**.socket') AS step)"
+        ),
+        payloads=("canvas",),
+    ),
+    "canvas_node": Rule(_refers("canvas_node.canvas", "canvas", "id"), _CANVAS),
+    "canvas_slot": Rule(_refers("canvas_slot.canvas", "canvas", "id"), _CANVAS, payloads=("body",)),
+    "canvas_failure": Rule(
+        _refers("canvas_failure.canvas", "canvas", "id"), _CANVAS, payloads=("failure",)
+    ),
+    # Events without a network are those of hosts and schedulers, and of cancelled runs.
+    "event": Rule(
+        _limited(f"network = ANY ({NETWORKS}) OR (network = '' AND kind <> 'network')"),
+        {
+            "send": "INSERT",
+            "operate": "INSERT, DELETE",
+            "develop": "INSERT, DELETE",
+            "administer": "INSERT, DELETE",
+            "agent": "INSERT",
+            "scheduler": "INSERT, DELETE",
+        },
+        limits={
+            "INSERT": f"(kind <> '{BATCH}' OR {_WRITER_REPORTS}) AND ({_NO_PERSON} OR {_EVENTS})",
+            "SELECT": f"NOT (SELECT flowctl_hides_payloads()) OR kind <> 'call' OR action NOT IN {EMITTED}",
+        },
+    ),
+    # Workers lease calls; "leader" belongs to schedulers, and `account_hosts.py` writes those of hosts.
+    # The holders of all others are workers, whose names contain their network.
+    "lease": Rule(
+        _limited(
+            "name = 'leader' OR"
+            rf" substring(holder FROM '[.]([^.]+)[.][^.]+[.]worker[.]\d') = ANY ({NETWORKS})"
+        ),
+        {"agent": _ALL, "scheduler": _ALL},
+        limits=dict.fromkeys(
+            ("INSERT", "UPDATE", "DELETE"),
+            "name NOT LIKE 'host/%' AND (name <> 'leader' OR flowctl_may('scheduler'))",
+        ),
+    ),
+    "fire": Rule(
+        _begins("socket"),
+        {
+            "operate": "INSERT, UPDATE (call_id, waiting_since, backfill)",
+            "develop": "UPDATE (socket), DELETE",
+            "administer": "DELETE",
+            "agent": "DELETE",
+            "scheduler": _ALL,
+        },
+        limits={"INSERT": "backfill OR flowctl_may('scheduler')"},
+    ),
+    "sample": Rule(
+        _limited(
+            "CASE kind"
+            f" WHEN 'queue' THEN split_part(object, '.', 1) = ANY ({NETWORKS})"
+            f" WHEN 'processor' THEN split_part(object, '/', 1) = ANY ({NETWORKS})"
+            " WHEN 'worker' THEN EXISTS (SELECT 1 FROM worker WHERE worker.name = object)"
+            " ELSE TRUE END"
+        ),
+        {"administer": "DELETE", "scheduler": "INSERT, DELETE"},
+    ),
+    "journal": Rule(
+        _limited(f"network = ANY ({NETWORKS}) OR (network = '' AND who = session_user::text)"),
+        {
+            "send": "INSERT, UPDATE (result, shift, undone_by)",
+            "operate": "INSERT, UPDATE (result, shift, undone_by)",
+            "develop": "INSERT, UPDATE (network, version, result, shift, undone_by)",
+            "administer": "INSERT, UPDATE (result, shift, undone_by), DELETE",
+            "scheduler": "DELETE",
+        },
+        author="who",
+    ),
+    "trash": Rule(
+        _begins("origin"),
+        {
+            "operate": "INSERT, DELETE",
+            "develop": "INSERT, DELETE",
+            "administer": "DELETE",
+            "scheduler": "DELETE",
+        },
+        author="who",
+    ),
+    "retention": Rule("", {"administer": _ALL, "scheduler": "INSERT, UPDATE"}),
+    "alert": Rule(
+        _limited(f"network = ANY ({NETWORKS}) OR network = ''"), {"scheduler": "INSERT, DELETE"}
+    ),
+    "rulebook": Rule("", {"administer": "INSERT, DELETE"}),
+    # Agents answer with the lines of this network, or whether its code was edited; schedulers with messages
+    # of queues, which only the account sees that requested them.
+    "ask": Rule(
+        "("
+        + _limited(
+            "COALESCE(NULLIF(body::json ->> 'network', ''), body::json ->> 'code_of', '')"
+            f" = ANY ({NETWORKS})"
+        )
+        + ") AND (id NOT LIKE 'queue/%' OR asker = session_user::text OR (SELECT flowctl_may('scheduler')))",
+        {"read": "INSERT, UPDATE (expires_at), DELETE"},
+    ),
+    "told": Rule(
+        f"ask_id NOT LIKE 'queue/%' AND {NETWORKS} IS NULL"
+        " OR EXISTS (SELECT 1 FROM ask WHERE ask.id = told.ask_id)",
+        {"read": "DELETE", "agent": "INSERT", "scheduler": "INSERT"},
+        limits={"INSERT": f"{HOSTS} IS NULL OR " + reports("COALESCE(body::json ->> 'agent', '')")},
+    ),
+}

@@ -1,0 +1,336 @@
+"""The SQL with which Postgres enforces accounts: functions, triggers, grants and policies.
+
+It is installed by the first account, not by a migration, so databases without accounts do not have it.
+The owner of the tables and database roles without an account are not restricted.
+
+Each account is a login role. Triggers on the table `account` create, change and drop these roles with
+the privileges of the owner, so administrators need no privileges of Postgres.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from hashlib import sha256
+
+import msgspec
+
+from flowctl.errors import Refused
+from flowctl.model.calls.call_events import BY_USER
+from flowctl.model.cluster.access import DAEMONS, RIGHTS
+from flowctl.model.networks.flow import ProcessorSpec, Source, SourceKind
+from flowctl.state.accounts import (
+    account_history,
+    account_hosts,
+    account_queues,
+    account_roles,
+    account_triggers,
+)
+from flowctl.state.accounts.account_rules import RULES
+from flowctl.state.db import account_payloads
+from flowctl.state.db.database import Database
+
+LOCK = "LOCK TABLE account IN SHARE ROW EXCLUSIVE MODE;"
+"""Postgres does not wait for a concurrent GRANT on the same object, but fails."""
+
+_FUNCTIONS = """
+CREATE OR REPLACE FUNCTION flowctl_rights_of(account) RETURNS text[]
+LANGUAGE sql STABLE SET search_path = @schema, pg_temp AS $$
+    SELECT array_agg(name) FROM (
+        (SELECT jsonb_array_elements_text('@rights'::jsonb -> $1.role)
+        UNION SELECT jsonb_array_elements_text($1.granted::jsonb))
+        EXCEPT SELECT jsonb_array_elements_text($1.revoked::jsonb)
+    ) AS held (name)
+    WHERE $1.networks = '[]' OR name <> 'administer'  -- it could lift its own limit
+$$;
+
+-- In plpgsql, because it plans its queries once per connection: every statement calls this.
+CREATE OR REPLACE FUNCTION flowctl_networks() RETURNS text[]
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
+BEGIN
+    RETURN (
+        SELECT ARRAY(SELECT jsonb_array_elements_text(networks::jsonb)) FROM account
+        WHERE name = session_user::text AND networks <> '[]'
+    );
+END
+$$;
+
+CREATE OR REPLACE FUNCTION flowctl_may(wanted text) RETURNS boolean
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
+    SELECT COALESCE(
+        (SELECT wanted = ANY (flowctl_rights_of(account)) FROM account
+        WHERE name = session_user::text),
+        TRUE
+    )
+$$;
+
+CREATE OR REPLACE FUNCTION flowctl_hides_payloads() RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
+BEGIN
+    RETURN EXISTS (SELECT 1 FROM account WHERE name = session_user::text AND hides_payloads);
+END
+$$;
+
+CREATE OR REPLACE FUNCTION flowctl_grant(who account) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
+DECLARE
+    held text[] := flowctl_rights_of(who);
+    rule record;
+    readable text;
+    numbers text;
+BEGIN
+    PERFORM flowctl_set_up_role(who.name);
+    PERFORM flowctl_revoke(who.name);
+    EXECUTE format('GRANT USAGE ON SCHEMA %I TO %I', current_schema(), who.name);
+    EXECUTE format('GRANT EXECUTE ON FUNCTION flowctl_set_password TO %I', who.name);
+    IF 'read' = ANY (held) THEN
+        EXECUTE format('GRANT EXECUTE ON FUNCTION flowctl_visible_failure, flowctl_visible_canvas TO %I', who.name);
+    END IF;
+    IF NOT has_database_privilege(who.name, current_database(), 'CONNECT') THEN
+        EXECUTE format('GRANT CONNECT ON DATABASE %I TO %I', current_database(), who.name);
+    END IF;
+    IF who.networks = '[]' THEN
+        held := held || ARRAY(SELECT name || ' everywhere' FROM unnest(held) AS name);
+    END IF;
+    FOR rule IN SELECT * FROM json_to_recordset('@rules')
+        AS rules (target text, reads text, payloads text[], writes jsonb)
+    LOOP
+        SELECT pg_get_serial_sequence(quote_ident(rule.target), attname) INTO numbers FROM pg_attribute
+        WHERE attrelid = to_regclass(quote_ident(rule.target)) AND attidentity <> '';
+        IF numbers IS NOT NULL AND 'administer' = ANY (held) THEN  -- for dumps
+            EXECUTE format('GRANT SELECT ON SEQUENCE %s TO %I', numbers, who.name);
+        END IF;
+        IF rule.reads = ANY (held) OR rule.reads = '' THEN
+            SELECT string_agg(quote_ident(attname), ', ') INTO readable FROM pg_attribute
+            WHERE attrelid = to_regclass(quote_ident(rule.target)) AND attnum > 0
+                AND NOT attisdropped AND attname <> ALL (rule.payloads);
+            EXECUTE format('GRANT SELECT %s ON %I TO %I',
+                CASE WHEN who.hides_payloads AND rule.payloads <> '{}' THEN '(' || readable || ')' ELSE '' END,
+                rule.target, who.name);
+        END IF;
+        EXECUTE COALESCE(
+            (SELECT string_agg(format('GRANT %s ON %I TO %I', value, rule.target, who.name), '; ')
+            FROM jsonb_each_text(rule.writes) WHERE key = ANY (held)),
+            ''
+        );
+    END LOOP;
+END
+$$;
+
+CREATE OR REPLACE FUNCTION flowctl_follow_account() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
+BEGIN
+    IF TG_OP <> 'INSERT' AND (TG_OP = 'DELETE' OR OLD.name <> NEW.name) THEN
+        PERFORM flowctl_release_hosts(OLD.name);
+        PERFORM flowctl_drop(OLD.name);
+    END IF;
+    IF TG_OP <> 'DELETE' AND pg_trigger_depth() = 1 THEN  -- not for the new name of a network
+        PERFORM flowctl_grant(NEW);
+    END IF;
+    RETURN NULL;
+END
+$$;
+
+CREATE OR REPLACE FUNCTION flowctl_enter_author() RETURNS trigger
+LANGUAGE plpgsql SET search_path = @schema, pg_temp AS $$
+BEGIN
+    IF flowctl_may('administer') OR flowctl_may('api') THEN  -- for the users of tokens
+        RETURN NEW;
+    END IF;
+    RETURN jsonb_populate_record(NEW, jsonb_build_object(TG_ARGV[0], session_user));
+END
+$$;
+
+REVOKE EXECUTE ON FUNCTION flowctl_grant FROM PUBLIC;
+
+DROP TRIGGER IF EXISTS flowctl_follow ON account;
+CREATE TRIGGER flowctl_follow AFTER INSERT OR UPDATE OR DELETE ON account
+FOR EACH ROW EXECUTE FUNCTION flowctl_follow_account();
+"""
+
+_REMOVE = """
+DROP FUNCTION IF EXISTS flowctl_follow_account, flowctl_enter_author, flowctl_hides_payloads,
+    flowctl_may, flowctl_networks CASCADE;
+DROP FUNCTION IF EXISTS flowctl_grant(account), flowctl_rights_of(account) CASCADE;
+"""
+_REMOVED = "".join(
+    (
+        account_triggers.REMOVED,
+        account_history.REMOVED,
+        account_queues.REMOVED,
+        account_hosts.REMOVED,
+        account_roles.REMOVED,
+        account_payloads.REMOVED,
+        _REMOVE,
+    )
+)
+_OWNER = """
+SELECT tableowner, pg_has_role(tableowner, 'USAGE'), rolcreaterole OR rolsuper
+FROM pg_tables JOIN pg_roles ON rolname = tableowner
+WHERE schemaname = current_schema() AND tablename = 'account'
+"""
+_OPEN_SCHEMA = """
+SELECT quote_ident(nspname) FROM pg_namespace, aclexplode(nspacl)
+WHERE nspname = current_schema() AND grantee = 0 AND privilege_type = 'CREATE'
+"""
+
+
+def install(database: Database) -> None:
+    """Install everything, unless the database has it.
+
+    Raises:
+        Refused: accounts are impossible here; the remedy says what to change.
+    """
+    place = database.driver.place
+    owner, is_mine = _owner(database)
+    if _installed(database):
+        return
+    if not is_mine:
+        raise Refused(
+            "only the owner of the tables can add the first account",
+            remedy=f"connect to {place} as {owner}",
+        )
+    # Otherwise accounts could add functions that run with the privileges of the owner.
+    if found := database.execute(_OPEN_SCHEMA).fetchone():
+        raise Refused(
+            f"every role may create objects in the schema {found[0]} of {place}",
+            remedy=f"as a superuser of Postgres: REVOKE CREATE ON SCHEMA {found[0]} FROM PUBLIC;"
+            f' GRANT CREATE ON SCHEMA {found[0]} TO "{owner}"',
+        )
+    _install(database)
+
+
+def is_current(database: Database) -> bool:
+    """Return whether the database has the rules of this program, or none."""
+    return _installed(database) in (None, _version())
+
+
+def refresh(database: Database) -> None:
+    """Apply the present rules to all accounts after a migration or the load of a dump.
+
+    Raises:
+        Refused: there are accounts, and the owner of the tables may not create roles.
+    """
+    if not database.driver.has_accounts or not database.execute(_OWNER).fetchone()[1]:
+        return
+    present = _installed(database)
+    has_accounts = database.execute("SELECT EXISTS (SELECT 1 FROM account)").fetchone()[0]
+    if present != _version() and (present or has_accounts):
+        _owner(database)
+        _install(database)
+        database.execute("UPDATE account SET name = name")  # a trigger grants everything again
+
+
+def remove(database: Database) -> None:
+    """Drop the roles of all accounts and the rules, before the tables are dropped."""
+    if database.driver.has_accounts and _installed(database) and _owner(database)[1]:
+        # Those of an earlier version would also change the roles of other installations.
+        database.cursor().execute(_filled(account_roles.FUNCTIONS, _schema(database)))
+        database.execute("SELECT flowctl_drop(name, FALSE) FROM account")
+        database.cursor().execute(_REMOVED)
+
+
+def _owner(database: Database) -> tuple[str, bool]:
+    """Return the owner of the tables, and whether the present role has its privileges."""
+    owner, is_mine, is_able = database.execute(_OWNER).fetchone()
+    if not is_able:
+        raise Refused(
+            f"the owner of the tables, {owner}, may not create roles in {database.driver.place}",
+            remedy=f'as a superuser of Postgres: ALTER ROLE "{owner}" CREATEROLE',
+        )
+    return owner, is_mine
+
+
+def _installed(database: Database) -> str | None:
+    """Return the version of the installed SQL."""
+    query = "SELECT obj_description(to_regprocedure('flowctl_may(text)'))"
+    found: str | None = database.execute(query).fetchone()[0]
+    return found
+
+
+def _install(database: Database) -> None:
+    note = f"COMMENT ON FUNCTION flowctl_may IS '{_version()}'"
+    database.cursor().execute("\n".join((LOCK, _filled(_statements(), _schema(database)), note)))
+
+
+def _schema(database: Database) -> str:
+    return str(database.execute("SELECT quote_ident(current_schema())").fetchone()[0])
+
+
+def _version() -> str:
+    """Return a text that changes with the rules."""
+    return sha256(_filled(_statements(), "").encode()).hexdigest()
+
+
+def _statements() -> str:
+    return "\n".join(
+        (
+            account_hosts.FUNCTIONS,
+            _FUNCTIONS,
+            account_roles.FUNCTIONS,
+            account_payloads.FUNCTIONS,
+            account_triggers.FUNCTIONS,
+            account_history.FUNCTIONS,
+            account_queues.FUNCTIONS,
+            *_of_tables(),
+            *account_triggers.triggers(),
+            account_queues.UNCHECKED,
+        )
+    )
+
+
+def _filled(text: str, schema: str) -> str:
+    """Return statements with the values for a schema."""
+    values = {
+        "@schema": schema,
+        "@leases": f"{schema}.lease".replace("'", "''"),
+        "@nodes": f"{schema}.node".replace("'", "''"),
+        "@mark": account_roles.MARK,
+        "@rights": {role: sorted(rights | ({role} & DAEMONS)) for role, rights in RIGHTS.items()},
+        "@rules": [
+            {
+                "target": table,
+                "reads": rule.reads,
+                "payloads": rule.payloads,
+                "writes": rule.writes,
+            }
+            for table, rule in RULES.items()
+        ],
+        "@defaults": _defaults(),
+        "@cancelled": BY_USER,
+    }
+    for name, value in values.items():
+        plain = value if isinstance(value, str) else msgspec.json.encode(value).decode()
+        text = text.replace(name, plain.replace("'", "''") if not isinstance(value, str) else plain)
+    return text
+
+
+def _defaults() -> dict[str, object]:
+    """Return the defaults of a processor: specs written by earlier versions lack new fields."""
+    spec = ProcessorSpec(name="", source=Source(kind=SourceKind.CODE))
+    found = msgspec.to_builtins(spec)
+    return {name: found[name] for name in found if name not in {"name", "source"}}
+
+
+def _of_tables() -> Iterator[str]:
+    """Yield the policy and the trigger of each table."""
+    for table, rule in RULES.items():
+        if rule.rows:
+            yield f"ALTER TABLE {table} ENABLE ROW LEVEL SECURITY;"
+            yield f"DROP POLICY IF EXISTS flowctl ON {table};"
+            checks = f" WITH CHECK (({rule.rows}) AND ({rule.checks}))" if rule.checks else ""
+            yield f"CREATE POLICY flowctl ON {table} USING ({rule.rows}){checks};"
+        for verb, condition in rule.limits.items():
+            name = f"flowctl_{verb.lower()}"
+            clause = "WITH CHECK" if verb == "INSERT" else "USING"
+            updated = f" WITH CHECK ({rule.updated})" if verb == "UPDATE" and rule.updated else ""
+            yield f"DROP POLICY IF EXISTS {name} ON {table};"
+            yield (
+                f"CREATE POLICY {name} ON {table} AS RESTRICTIVE FOR {verb}"
+                f" {clause} ({condition}){updated};"
+            )
+        if rule.author:
+            yield f"DROP TRIGGER IF EXISTS flowctl_author ON {table};"
+            yield (
+                f"CREATE TRIGGER flowctl_author BEFORE INSERT ON {table}"
+                f" FOR EACH ROW EXECUTE FUNCTION flowctl_enter_author('{rule.author}');"
+            )

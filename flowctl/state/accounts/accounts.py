@@ -1,0 +1,223 @@
+"""Accounts: login roles of the database server, which enforces their rights."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import cached_property
+from typing import TypeVar
+
+from msgspec import structs
+
+from flowctl.errors import Conflict, InvalidInput, NotFound, Refused
+from flowctl.model.cluster.access import Account, Right
+from flowctl.state.db.database import Repository, reading, representable, writing
+from flowctl.state.db.rows import delete, insert, load, update
+from flowctl.state.db.tables import AccountRow
+
+T = TypeVar("T")
+
+LONGEST_NAME = 63
+"""Bytes in the name of a role."""
+
+
+class Accounts(Repository):
+    """Accounts. SQLite has none: whoever can open the file may do everything."""
+
+    @reading
+    def listed(self) -> list[Account]:
+        """Return the accounts that the present one may see: administrators see all."""
+        return load(self.database, Account, AccountRow) if self._is_served else []
+
+    @reading
+    def find(self, name: str) -> Account | None:
+        """Return the account of this name."""
+        return self._find(name) if self._is_served else None
+
+    @reading
+    def current(self) -> Account | None:
+        """Return the account that the server authenticated; None for the owner and other roles."""
+        if not self._is_served:
+            return None
+        # Roles that were set up before this table existed may lack the privilege to read it.
+        query = (
+            "SELECT session_user, to_regprocedure('flowctl_may(text)') IS NOT NULL"
+            " AND has_table_privilege(to_regclass('account'), 'SELECT')"
+        )
+        name, is_readable = self.database.execute(query).fetchone()
+        return self._find(name) if is_readable else None
+
+    def limits(self) -> tuple[str, ...]:
+        """Return the networks that the present account is limited to; empty means all."""
+        account = self.cached and self.current()
+        return account.networks if account else ()
+
+    @cached_property
+    def cached(self) -> Account | None:
+        """The present account as it was at the first use; its rights may have changed since."""
+        return self.current() if self._is_served else None
+
+    @property
+    def current_name(self) -> str:
+        """The name of the present account, read once; empty without one."""
+        return self.cached.name if self.cached else ""
+
+    @writing
+    def locked(self, work: Callable[[], T]) -> T:
+        """Call `work` in one transaction, after all other changes of accounts; it may be called repeatedly.
+
+        Raises:
+            Refused: the rules in the database are those of another version.
+        """
+        from flowctl.state.accounts import account_sql
+
+        self.database.execute(f"SET LOCAL lock_timeout = '25s'; {account_sql.LOCK}")
+        if not account_sql.is_current(self.database):
+            raise Refused(
+                f"{self.database.driver.place} has the rules for accounts of another version of flowctl",
+                remedy="as the owner of the tables: flowctl db migrate",
+            )
+        return work()
+
+    @reading
+    def manager(self, name: str) -> str:
+        """Return where another installation manages the role of an account, such as `database shop`; else empty."""
+        return self.database.execute("SELECT flowctl_role_manager(%s)", (name,)).fetchone()[0] or ""
+
+    @reading
+    def has_role(self, name: str) -> bool:
+        """Return whether the server has a role that was created for an account of this name."""
+        query = "SELECT flowctl_is_account_role(%s)"
+        return bool(self.database.execute(query, (name,)).fetchone()[0])
+
+    @reading
+    def missing_grant(self) -> str:
+        """Return the statement without which the owner cannot change all roles of accounts; else empty."""
+        return self.database.execute("SELECT flowctl_missing_grant()").fetchone()[0] or ""
+
+    @reading
+    def other_databases(self) -> list[str]:
+        """Return the other databases in which the present role owns tables or may use them."""
+        query = (
+            "SELECT DISTINCT datname FROM pg_shdepend JOIN pg_database ON pg_database.oid = dbid"
+            " WHERE refobjid = to_regrole(quote_ident(session_user))"
+            " AND classid = 'pg_class'::regclass AND datname <> current_database() ORDER BY 1"
+        )
+        return [name for (name,) in self.database.execute(query).fetchall()]
+
+    @writing
+    def add(self, account: Account, password: str) -> None:
+        """Create an account with its login role.
+
+        Raises:
+            Conflict: there is an account or another role of this name.
+            InvalidInput: the server does not accept the name.
+            Refused: the database has no accounts, or its owner may not create roles.
+        """
+        from flowctl.state.accounts import (
+            account_sql,  # large, and changes ask for the present account
+        )
+
+        if not self._is_served:
+            raise Refused(
+                f"{self.database.driver.place} has no accounts: whoever can open this file may do everything",
+                remedy="move to Postgres: `flowctl backup` and `flowctl restore`",
+            )
+        account_sql.install(self.database)
+        if len(account.name.encode()) > LONGEST_NAME:
+            raise InvalidInput(f'the name "{account.name}" is longer than {LONGEST_NAME} bytes')
+        if self._find(account.name):
+            raise Conflict(f"account {account.name} already exists", remedy="choose another name")
+        # The role of a deleted account remains if others have granted privileges to it.
+        taken = (
+            "SELECT 1 FROM pg_roles WHERE rolname = %s"
+            " AND shobj_description(oid, 'pg_authid') IS DISTINCT FROM flowctl_role_mark()"
+        )
+        if self.database.execute(taken, (account.name,)).fetchone():
+            raise Conflict(
+                f"the database server already has a role {account.name}",
+                remedy="choose another name",
+            )
+        insert(self.database, AccountRow, [structs.asdict(account)])
+        self._check_role(account)
+        self.set_password(account.name, password)
+
+    @writing
+    def update(self, account: Account) -> None:
+        """Replace the role, networks and rights of an account; they apply to its next statement.
+
+        Raises:
+            NotFound: there is none of this name.
+        """
+        values = structs.asdict(account)
+        name = values.pop("name")
+        if not self._is_served or not update(
+            self.database, AccountRow, [AccountRow.name == name], **values
+        ):
+            raise _unknown(name)
+        self._check_role(account)
+
+    @writing
+    def set_password(self, name: str, password: str) -> None:
+        """Set the password of an account; administrators may do that for others.
+
+        The server receives only a SCRAM verifier, so its log never contains the password.
+
+        Raises:
+            NotFound: there is no account of this name.
+        """
+        if not self._is_served or not self._find(name):
+            raise _unknown(name)
+        cursor = self.database.cursor()
+        with representable():
+            verifier = self.database.driver.verifier(cursor, name, password)
+        cursor.execute("SELECT flowctl_set_password(%s, %s)", (name, verifier))
+
+    @writing
+    def set_own_password(self, password: str) -> None:
+        """Set the password of the role that logged in; its connections stay open."""
+        cursor = self.database.cursor()
+        (name,) = self.database.execute("SELECT session_user").fetchone()
+        verifier = self.database.driver.verifier(cursor, name, password)
+        cursor.execute("ALTER ROLE SESSION_USER PASSWORD %s", (verifier,))
+
+    @reading
+    def hosts(self) -> list[tuple[str, str]]:
+        """Return the name of each account of agents with each host that has reported with it."""
+        query = (
+            "SELECT split_part(name, '/', 2), holder FROM lease WHERE starts_with(name, 'host/')"
+        )
+        return list(self.database.execute(query).fetchall()) if self._is_served else []
+
+    @writing
+    def delete(self, name: str) -> None:
+        """Delete an account with its login role, and close its connections.
+
+        Raises:
+            NotFound: there is none of this name.
+            Refused: it is the present account.
+        """
+        if self._is_served and self.database.execute("SELECT session_user").fetchone()[0] == name:
+            raise Refused(f"{name} is your own account", remedy="use another administrator")
+        if not self._is_served or not delete(self.database, AccountRow, AccountRow.name == name):
+            raise _unknown(name)
+
+    def _check_role(self, account: Account) -> None:
+        """Refuse a role that is newer than the grants in the database."""
+        query = "SELECT flowctl_rights_of(account) FROM account WHERE name = %s"
+        (rights,) = self.database.execute(query, (account.name,)).fetchone()
+        if account.rights - {Right.ADMINISTER} and not rights:
+            raise Refused(
+                f"{self.database.driver.place} does not know the role {account.role} yet",
+                remedy="as the owner of the tables: flowctl db migrate",
+            )
+
+    @property
+    def _is_served(self) -> bool:
+        return self.database.driver.has_accounts
+
+    def _find(self, name: str) -> Account | None:
+        return next(iter(load(self.database, Account, AccountRow, AccountRow.name == name)), None)
+
+
+def _unknown(name: str) -> NotFound:
+    return NotFound("account", name, remedy="flowctl user ls")

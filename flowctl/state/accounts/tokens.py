@@ -1,0 +1,57 @@
+"""Tokens of the HTTP API."""
+
+from __future__ import annotations
+
+from msgspec import structs
+
+from flowctl.errors import Conflict, NotFound
+from flowctl.model.cluster.access import Token
+from flowctl.state.db.database import Repository, reading, writing
+from flowctl.state.db.rows import delete, insert, load, update
+from flowctl.state.db.tables import TokenRow
+
+
+class Tokens(Repository):
+    """Tokens, found by the hash of their secret."""
+
+    @reading
+    def listed(self) -> list[Token]:
+        """Return all tokens."""
+        return load(self.database, Token, TokenRow)
+
+    @reading
+    def find(self, digest: str) -> Token | None:
+        """Return the token whose secret has this hash, expired or not."""
+        return next(iter(load(self.database, Token, TokenRow, TokenRow.digest == digest)), None)
+
+    @writing
+    def add(self, token: Token, digest: str) -> None:
+        """Add a token.
+
+        Raises:
+            Conflict: there is one of this name.
+        """
+        if load(self.database, Token, TokenRow, TokenRow.name == token.name):
+            raise Conflict(f"token {token.name} already exists", remedy="choose another name")
+        insert(self.database, TokenRow, [structs.asdict(token) | {"digest": digest}])
+
+    @writing
+    def follow_network(self, old: str, new: str) -> None:
+        """Limit the tokens of a renamed network to its new name."""
+        for token in load(self.database.unlimited, Token, TokenRow):
+            if old in token.networks:
+                names = dict.fromkeys(new if name == old else name for name in token.networks)
+                update(
+                    self.database, TokenRow, [TokenRow.name == token.name], networks=tuple(names)
+                )
+
+    @writing
+    def delete(self, name: str) -> None:
+        """Delete a token.
+
+        Raises:
+            NotFound: there is none of this name.
+        """
+        if not load(self.database, Token, TokenRow, TokenRow.name == name):
+            raise NotFound("token", name, remedy="flowctl token ls")
+        delete(self.database, TokenRow, TokenRow.name == name)

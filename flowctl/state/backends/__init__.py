@@ -1,0 +1,1 @@
+"""What is specific to SQLite or to Postgres."""

@@ -1,0 +1,457 @@
+"""Driver for Postgres 13 or newer with psycopg2; works through a transaction pooler.
+
+No session state is used: limits are set in each transaction, no statement is prepared, and no lock
+outlives its transaction.
+"""
+
+from __future__ import annotations
+
+import os
+import random
+import re
+import socket
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, suppress
+from functools import lru_cache
+from itertools import starmap
+from math import ceil
+from typing import Any
+
+import msgspec
+
+from flowctl.clock import SystemClock, until_deadline
+from flowctl.config.passwords import Candidates
+from flowctl.config.settings import redact
+from flowctl.errors import (
+    Conflict,
+    FlowError,
+    InvalidInput,
+    Misconfigured,
+    StateDenied,
+    StateMissing,
+    StateUnavailable,
+)
+from flowctl.forking import sever
+from flowctl.state.accounts.account_errors import explained
+from flowctl.state.backends import postgres_hosts
+from flowctl.state.backends.connections import (
+    TOO_MANY,
+    TOO_MANY_REMEDY,
+    WORKER,
+    is_pooled,
+    shortage,
+)
+from flowctl.state.backends.postgres_columns import is_large, record_columns
+from flowctl.state.backends.postgres_commit import CALL, CALL_IN_CANVAS, PROCEDURE
+from flowctl.state.backends.statement_timeout import StatementTimeout
+from flowctl.state.db.drivers import PATIENCE, Channel, Driver, DriverError, Kind, Mode, Rows
+
+_PATIENCE_MS = int(PATIENCE * 1000)
+_LIMITS = (
+    f"SET LOCAL lock_timeout = {_PATIENCE_MS};"
+    " SET LOCAL statement_timeout = 30000;"
+    " SET LOCAL idle_in_transaction_session_timeout = 30000;"
+)
+_STARTED = "extract(epoch from pg_postmaster_start_time())::text"
+"""Identifies one run of one server."""
+_BEGIN = {
+    Mode.SNAPSHOT: f"BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; {_LIMITS}",
+    Mode.WRITE: f"BEGIN; {_LIMITS} SELECT pg_current_xact_id()::text || ' ' || {_STARTED}",
+    Mode.HOT: f"BEGIN; {_LIMITS}",
+    Mode.LOSSY: f"BEGIN; {_LIMITS} SET LOCAL synchronous_commit = off",
+}
+CONNECTING = 5
+"""Timeout of connecting in seconds."""
+_CROWDED_PAUSE = (1.0, 6.0)
+"""Least and most seconds before a worker that found too few free connections tries again."""
+_CONNECTION = {
+    "application_name": "flowctl",
+    "client_encoding": "utf8",
+    "connect_timeout": str(CONNECTING),
+    "keepalives": "1",
+    "keepalives_idle": "10",
+    "keepalives_interval": "5",
+    "keepalives_count": "3",
+    "tcp_user_timeout": "20000",
+}
+_CHANNEL = "flowctl"
+_IDENTITY = "(%s, attname) FROM pg_attribute WHERE attrelid = %s::regclass AND attidentity <> ''"
+_AGAIN = {"40001", "40P01", "55P03", "57014"}
+_LOST = {"57P01", "57P02", "57P03", "57P05", "25006", "25P03"}
+_UNFIT = {"21", "22", "44", "54"}
+"""SQLSTATE classes of invalid values: data exception, program limit exceeded."""
+_DUPLICATE, _RESERVED = "42710", "42939"
+"""A role of this name exists, or its name is reserved."""
+_OWN_SCHEMA = (
+    "give flowctl its own database, or a schema: CREATE SCHEMA flowctl AUTHORIZATION ROLE,"
+    " and add ?options=-csearch_path%3Dflowctl to FLOWCTL_STATE"
+)
+_CONFLICTS = {
+    "42P07": f"another application uses this name; {_OWN_SCHEMA}",
+    "2BP01": "flowctl did not create these objects: drop them first",
+}
+"""Remedies for a table or index that exists already, and for one that other objects depend on."""
+_NO_SCHEMA = re.compile(r"permission denied for schema|no schema has been selected")
+_PREAMBLE = re.compile(
+    r"^connection to server at .+? failed: | Is the server running on that host .*$"
+)
+"""Text around the reason in messages of libpq; the location is added by us."""
+_AWAY = "check that Postgres is running and FLOWCTL_STATE is correct"
+_FORBIDDEN = re.compile(
+    r"authentication failed|role .* does not exist|no pg_hba|permission denied|no password supplied"
+)
+_MISSING = re.compile(r"database .* does not exist")
+
+
+class _Notifications:
+    """A separate connection that only listens."""
+
+    def __init__(self, connection: Any) -> None:
+        self._connection = connection
+        connection.autocommit = True
+        connection.cursor().execute(f"LISTEN {_CHANNEL}")
+        self.is_reliable = not is_pooled(connection.cursor())
+
+    def fileno(self) -> int:
+        return int(self._connection.fileno())
+
+    def take(self) -> None:
+        self._connection.poll()
+        self._connection.notifies.clear()
+
+    def close(self) -> None:
+        self._connection.close()
+
+
+class PostgresDriver(Driver):
+    """The database of `postgresql://user@host/db`, with all options of libpq.
+
+    With `is_worker`, it does not keep one of the last connections that the server allows.
+    """
+
+    name = "Postgres"
+    shared = True
+    words = {
+        "text": 'TEXT COLLATE "C"',
+        "blob": "BYTEA",
+        "real": "DOUBLE PRECISION",
+        "flag": "BOOLEAN",
+        "serial": "BIGINT GENERATED BY DEFAULT AS IDENTITY PRIMARY KEY",
+        "sequence": "BIGINT GENERATED BY DEFAULT AS IDENTITY PRIMARY KEY",
+        "settled": ",\n    written_by XID8 NOT NULL DEFAULT pg_current_xact_id()",
+        "order": "written_by, id",
+        "fresh": PROCEDURE,
+        "postgres": "",
+    }
+    has_procedures = True
+    has_accounts = True
+    parameter = "%s"
+    lock = "FOR UPDATE"
+    now = "(extract(epoch from clock_timestamp()) * 1000000)::bigint"
+    migration_lock = "SELECT pg_advisory_xact_lock(7019270101)"
+
+    def __init__(self, url: str, passwords: Candidates = tuple, *, is_worker: bool = False) -> None:
+        try:
+            import psycopg2
+        except ImportError as error:
+            raise Misconfigured(
+                "the driver of Postgres is not installed",
+                remedy="pip install psycopg2-binary, where flowctl is installed",
+            ) from error
+        self._driver = psycopg2
+        self.errors: type[Exception] = psycopg2.Error
+        self.place = redact(url)
+        self._watch = StatementTimeout()
+        self._dsn = self._options(url)
+        self._passwords = passwords
+        self._is_worker = is_worker
+        self._shortage, self._retry_at = "", 0.0
+        if is_worker:
+            self._dsn["application_name"] = f"{self._dsn['application_name'][:50]}{WORKER}"
+
+    def _options(self, url: str) -> dict[str, Any]:
+        from psycopg2.extensions import parse_dsn
+
+        try:
+            return _CONNECTION | postgres_hosts.with_defaults(parse_dsn(url))
+        except self.errors as error:
+            raise Misconfigured(f"{self.place}: {str(error).strip()}") from error
+
+    def compiler(self, run: Callable[..., Any]) -> Any:
+        """Return the peewee database that writes SQL of this dialect and executes by `run`."""
+        import peewee
+
+        class Compiler(peewee.PostgresqlDatabase):
+            def execute_sql(self, sql: str, params: Any = None) -> Any:
+                return run(sql, params)
+
+        return Compiler(None)
+
+    def connect(self) -> Any:
+        """Return a new connection in autocommit."""
+        if SystemClock().monotonic() < self._retry_at:
+            raise self._driver.OperationalError(self._shortage)
+        connection = self._log_in(self._dsn | self._in_time())
+        self._dsn = postgres_hosts.preferring(self._dsn, connection.info.host, connection.info.port)
+        connection.autocommit = True
+        # A pooler may reuse a session that still listens: its notifications would accumulate.
+        connection.notifies = deque(maxlen=0)
+        self._watch.attach(socket.socket(fileno=os.dup(connection.fileno())))
+        if self._is_worker:
+            self._leave_spare(connection)
+        return connection
+
+    def _leave_spare(self, connection: Any) -> None:
+        """Close a new connection and raise an error if daemons or commands need it."""
+        try:
+            with self._watch:
+                self._shortage = shortage(
+                    connection.cursor(), lambda: self._log_in(self._dsn | self._in_time())
+                )
+            if self._shortage:
+                # Each attempt takes a spare connection for a moment.
+                self._retry_at = SystemClock().monotonic() + random.uniform(*_CROWDED_PAUSE)
+                raise self._driver.OperationalError(self._shortage)
+        except BaseException:
+            self.hang_up(connection)
+            raise
+
+    def _log_in(self, options: dict[str, Any]) -> Any:
+        """Connect with the first password that the server accepts."""
+        *earlier, last = [options | {"password": text} for text in self._passwords()] or [options]
+        for attempt in earlier:
+            try:
+                return self._driver.connect(**attempt)
+            except self._driver.OperationalError as error:
+                # A refusal has no code, and its text depends on the language of the server.
+                if "timeout expired" in str(error):
+                    raise
+        return self._driver.connect(**last)
+
+    def _in_time(self) -> dict[str, Any]:
+        """Return the option that limits connecting to the deadline of the caller."""
+        left = until_deadline()
+        if left >= CONNECTING:
+            return {}
+        return {"connect_timeout": max(2, ceil(left))}  # the minimum of libpq is two seconds
+
+    def hang_up(self, connection: Any) -> None:
+        """Close a connection in any state."""
+        self._watch.detach()
+        with suppress(self.errors):
+            connection.close()
+
+    def leave(self, connection: Any, *, is_busy: bool) -> None:
+        """Close only the descriptor: closing the connection would end the parent's session."""
+        sever(connection.fileno())
+        self._watch.leave()
+
+    def at_work(self) -> AbstractContextManager[None]:
+        """Limit the time of the statements executed inside."""
+        return self._watch
+
+    def begin(self, cursor: Any, mode: Mode) -> str:
+        """Begin a transaction with time limits, in one round trip."""
+        cursor.execute(_BEGIN[mode])
+        return str(cursor.fetchone()[0]) if mode is Mode.WRITE else ""
+
+    def check_space(self, cursor: Any) -> None:
+        """Have the server write a small temporary file: rows may still fit into existing pages."""
+        cursor.execute("SELECT current_setting('temp_file_limit') = '0'")
+        if not cursor.fetchone()[0]:
+            cursor.execute("SET LOCAL work_mem = 64; SELECT count(*) FROM generate_series(1, 5000)")
+
+    def lift_idle_limit(self, cursor: Any) -> None:
+        """Let the present transaction wait for its user between two statements."""
+        cursor.execute("SET LOCAL idle_in_transaction_session_timeout = 0")
+
+    def pages(self, cursor: Any, query: str, size: int) -> Iterator[Sequence[Any]]:
+        """Yield the rows of a query in parts, from a cursor of the server."""
+        cursor.execute(f"DECLARE page NO SCROLL CURSOR FOR {query}")
+        while True:
+            cursor.execute(f"FETCH {size} FROM page")
+            if not (rows := cursor.fetchall()):
+                break
+            yield rows
+        cursor.execute("CLOSE page")
+
+    def last_number(self, cursor: Any, table: str) -> int:
+        """Return the last value of the table's identity column; 0 if there is none."""
+        cursor.execute(f"SELECT pg_get_serial_sequence{_IDENTITY}", (table,) * 2)
+        if not (found := cursor.fetchone()):
+            return 0
+        # Not pg_sequence_last_value: from Postgres 18 on, it returns NULL to roles without the privilege.
+        cursor.execute(f"SELECT CASE WHEN is_called THEN last_value END FROM {found[0]}")
+        return int(cursor.fetchone()[0] or 0)
+
+    def continue_after(self, cursor: Any, table: str, number: int) -> None:
+        """Set the next value of the table's identity column, if it has one."""
+        cursor.execute(f"SELECT attname, pg_get_serial_sequence{_IDENTITY}", (table,) * 2)
+        for column, sequence in cursor.fetchall():
+            cursor.execute(f'SELECT GREATEST(%s, max("{column}")) FROM "{table}"', (number,))
+            if (last := cursor.fetchone()[0]) > 0:
+                cursor.execute("SELECT setval(%s, %s)", (sequence, last))
+
+    def notify(self, cursor: Any) -> None:
+        """Send a notification; the server delivers one per committed transaction."""
+        cursor.execute(f"NOTIFY {_CHANNEL}")
+
+    def listen(self) -> Channel:
+        """Open a separate connection: the store's may belong to a pooler."""
+        return _Notifications(self._log_in(self._dsn))
+
+    def fate(self, cursor: Any, transaction: str) -> bool | None:
+        """Query the commit log of the server.
+
+        A server that crashed, or a standby that was promoted, assigns the numbers of transactions that
+        it never received again. There, a committed one of this number may be another.
+        """
+        number, started = transaction.split()
+        try:
+            cursor.execute(f"SELECT pg_xact_status(%s::xid8), {_STARTED}", (number,))
+        except self._driver.errors.InvalidParameterValue:  # "is in the future"
+            return False
+        word, present = cursor.fetchone()
+        if word == "in progress" or (word == "committed" and present != started):
+            return None
+        return bool(word == "committed")
+
+    def is_usable(self, connection: Any) -> bool:
+        """Return whether the connection is open and outside of a transaction."""
+        idle = self._driver.extensions.TRANSACTION_STATUS_IDLE
+        return not connection.closed and connection.get_transaction_status() == idle
+
+    def understand(self, error: Exception) -> DriverError:
+        """Classify an error of psycopg2."""
+        code = getattr(error, "pgcode", None) or ""
+        said = " ".join(str(error).split())
+        text = f"{self.place}: {postgres_hosts.reasons(said) or _PREAMBLE.sub('', said)}"
+        if code in {"42P01", "42703"}:
+            return DriverError(Kind.SCHEMA, StateUnavailable(text))
+        if code in _AGAIN or code.startswith("53"):
+            return DriverError(Kind.AGAIN, StateUnavailable(text))
+        if not code and (_FORBIDDEN.search(text) or _MISSING.search(text)):
+            return DriverError(Kind.FINAL, _refused(text, is_missing=bool(_MISSING.search(text))))
+        silent = not code and not isinstance(error, self._driver.ProgrammingError)
+        if code in _LOST or code.startswith("08") or silent:
+            remedy = TOO_MANY_REMEDY if TOO_MANY.search(text) else _AWAY
+            return DriverError(Kind.LOST, StateUnavailable(text, remedy=remedy))
+        if code == "42501" and not _NO_SCHEMA.search(text):
+            return DriverError(Kind.FINAL, explained(error, self.place))
+        return DriverError(Kind.FINAL, _final(code, text))
+
+    def insert(
+        self, cursor: Any, table: str, columns: Sequence[str], rows: Sequence[Any], rule: str
+    ) -> None:
+        """Insert rows under a conflict rule."""
+        names = ", ".join(f'"{name}"' for name in columns)
+        source = f"json_populate_recordset(NULL::{table}, %s)"
+        sql = f"INSERT INTO {table} ({names}) SELECT {names} FROM {source} {rule}"
+        cursor.execute(sql, (_document(columns, rows),))
+
+    def upsert(
+        self, cursor: Any, table: str, columns: Sequence[str], rows: Sequence[Any], rule: str
+    ) -> list[str]:
+        """Insert rows under a conflict rule and return the ids of those that were written."""
+        self.insert(cursor, table, columns, rows, f"{rule} RETURNING id")
+        return [id_ for (id_,) in cursor.fetchall()]
+
+    def record_fresh(self, cursor: Any, groups: Sequence[Rows], canvas: str) -> bool:
+        """Call the procedure of `postgres_commit.py`; record a large commit column by column."""
+        if not canvas and is_large(groups):
+            try:
+                return record_columns(cursor, groups)
+            except self._driver.errors.UniqueViolation:
+                return False
+        documents = [_document(*group) if group.rows else None for group in groups]
+        if canvas:
+            cursor.execute(CALL_IN_CANVAS, [*documents, canvas])
+        else:
+            cursor.execute(CALL, documents)
+        return bool(cursor.fetchone() == (True,))
+
+    def delete(self, cursor: Any, table: str, columns: Sequence[str], keys: Sequence[Any]) -> None:
+        """Delete the rows whose columns are one of the keys."""
+        row = "(" + ",".join(["%s"] * len(columns)) + ")"
+        marks, names = ",".join([row] * len(keys)), ", ".join(columns)
+        values = [value for key in keys for value in key]
+        cursor.execute(f"DELETE FROM {table} WHERE ({names}) IN (VALUES {marks})", values)
+
+    def look_up(self, cursor: Any, query: str, looks: Sequence[Any]) -> Sequence[Any]:
+        """Join with a table of all elements: the server plans one query instead of hundreds."""
+        names = [f"v{number}" for number in range(len(looks[0]))]
+        kinds = ["bigint" if isinstance(value, int) else "text" for value in looks[0]]
+        values = ", ".join(f"%s::{kind}[]" for kind in kinds)
+        lookup = query.format(*(f"look.{name}" for name in names))
+        cursor.execute(
+            f"SELECT found.* FROM unnest({values}) AS look ({', '.join(names)}), LATERAL ({lookup}) AS found",
+            [list(column) for column in zip(*looks, strict=True)],
+        )
+        rows: list[Any] = cursor.fetchall()
+        return rows
+
+    def tables(self, cursor: Any) -> set[str]:
+        """Return the names of the existing tables."""
+        cursor.execute("SELECT tablename FROM pg_tables WHERE schemaname = current_schema()")
+        return {name for (name,) in cursor.fetchall()}
+
+    def columns(self, cursor: Any, table: str) -> list[str]:
+        """Return the names of the columns of a table, in order; none if it does not exist."""
+        cursor.execute(
+            "SELECT attname FROM pg_attribute WHERE attnum > 0 AND NOT attisdropped"
+            " AND attrelid = to_regclass(quote_ident(current_schema()) || '.' || %s) ORDER BY attnum",
+            (table,),
+        )
+        return [name for (name,) in cursor.fetchall()]
+
+    def confine(self, cursor: Any) -> None:
+        """Shorten the search path: its later schemas may contain another installation."""
+        cursor.execute("SELECT set_config('search_path', quote_ident(current_schema()), TRUE)")
+
+    def verifier(self, cursor: Any, name: str, password: str) -> str:
+        """Return a SCRAM verifier, so that the server and its log never see the password."""
+        from psycopg2.extensions import encrypt_password
+
+        return str(encrypt_password(password, name, cursor.connection, "scram-sha-256"))
+
+    def describe(self, cursor: Any) -> str:
+        """Return one line that describes this database."""
+        cursor.execute("SELECT current_setting('server_version'), current_database()")
+        version, database = cursor.fetchone()
+        return f"Postgres {version}, database {database} at {self.place}: ok"
+
+
+def _document(columns: Sequence[str], rows: Sequence[Any]) -> str:
+    """Return rows as one JSON text: quoting each value takes psycopg2 four times as long."""
+    if bytes in map(type, rows[0]):
+        rows = [
+            [f"\\x{value.hex()}" if type(value) is bytes else value for value in row]
+            for row in rows
+        ]
+    return msgspec.json.encode(list(starmap(_row_of(tuple(columns)), rows))).decode()
+
+
+@lru_cache
+def _row_of(columns: tuple[str, ...]) -> type[msgspec.Struct]:
+    """Return the type used to encode rows to JSON; it is much faster than a dictionary."""
+    return msgspec.defstruct("Row", [(name, Any) for name in columns], gc=False)
+
+
+def _final(code: str, text: str) -> FlowError:
+    if code.startswith("23") or code == _DUPLICATE:
+        return Conflict(text)
+    if code in _CONFLICTS:
+        return Conflict(text, remedy=_CONFLICTS[code])
+    if _NO_SCHEMA.search(text):
+        return StateDenied(text.partition(" LINE ")[0], remedy=_OWN_SCHEMA)
+    if code[:2] in _UNFIT or code == _RESERVED:
+        return InvalidInput(text)
+    if code.startswith("28") or code == "3D000":
+        return _refused(text, is_missing=code == "3D000")
+    return StateUnavailable(text)
+
+
+def _refused(text: str, *, is_missing: bool) -> FlowError:
+    remedy = "check the user, the password and the database in FLOWCTL_STATE"
+    return (StateMissing if is_missing else StateDenied)(text, remedy=remedy)

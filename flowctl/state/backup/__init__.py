@@ -1,0 +1,1 @@
+"""Dumps of the database, excerpts for reports, and restoring."""

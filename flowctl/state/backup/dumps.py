@@ -1,0 +1,288 @@
+"""Dump all tables as lines of JSON, and load them into an empty database of any system.
+
+A dump of an older schema is loaded into tables of that schema, which are then migrated.
+"""
+
+from __future__ import annotations
+
+from base64 import b64decode
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from functools import partial
+from typing import Any
+
+import msgspec
+
+from flowctl.errors import Refused
+from flowctl.model.networks.naming import DEAD, TRASH
+from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.state.backup import restored_roles, restoring
+from flowctl.state.backup.dump_format import FORMAT, DumpReader, End, Header, TableHeader
+from flowctl.state.db.bulk_sql import look_up
+from flowctl.state.db.database import reading
+from flowctl.state.db.drivers import Mode
+from flowctl.state.db.fields import BytesColumn
+from flowctl.state.db.tables import Table, table_name
+from flowctl.state.db.traffic_tables import OutboxRow
+from flowctl.state.requests.message_spool import COLUMNS, MessageSpool
+from flowctl.state.requests.sent_messages import TABLE as SENT
+from flowctl.state.requests.sent_messages import SentMessages
+from flowctl.state.schema import ALL, Schema, wanted
+
+_PAGE = 1000
+"""Rows that are read and written together."""
+_LARGE_PAGE = 50
+_LARGE = frozenset({"result", "outbox", "timer", "claim", "slot", "firing", "canvas_slot"})
+"""The same for tables with payloads, of which each may have megabytes."""
+_MOST_WRITTEN = 16 * 1024 * 1024
+"""Approximate bytes that are written together."""
+_SEEDED = frozenset({"counter"})
+"""Tables in which `flowctl db init` leaves rows."""
+
+
+class Loaded(msgspec.Struct, frozen=True, kw_only=True):
+    """What was loaded."""
+
+    header: Header
+    rows: dict[str, int]
+    """The number of rows by table."""
+    incomplete: int = 0
+    """Calls that began while the backup was made, and are not in it."""
+
+
+class Dumps(SentMessages):
+    """Dumps of the database, alone or in a backup."""
+
+    def dump(self, write: Callable[[bytes], object]) -> int:
+        """Write a consistent dump, and return the number of its rows."""
+        header = Header(dump=FORMAT, schema=wanted())
+        rows = self.database.run(partial(self._dump, write, header, None), Mode.SNAPSHOT)
+        return sum(rows.values())
+
+    def back_up(
+        self, write: Callable[[bytes], object], messages: MessageSpool, flowctl: str
+    ) -> dict[str, int]:
+        """Write a dump with the messages of all queues, and return the number of rows by table.
+
+        The messages were read before, while `keep_sent` was in effect. `flowctl` is the present version.
+        """
+        header = Header(
+            dump=FORMAT,
+            schema=wanted(),
+            flowctl=flowctl,
+            at=self.database.clock.now(),
+            messages=True,
+        )
+        return self.database.run(partial(self._dump, write, header, messages), Mode.SNAPSHOT)
+
+    def load(self, lines: Iterator[str], name: str) -> dict[str, int]:
+        """Load a dump into a database without content; return the number of rows by table.
+
+        The errors are those of `restore`.
+        """
+        return self.restore(lines, name).rows
+
+    def restore(
+        self,
+        lines: Iterator[str],
+        name: str,
+        *,
+        replace: bool = False,
+        check: Callable[[], object] = bool,
+    ) -> Loaded:
+        """Load a dump or backup into a database without content, or with `replace` instead of the content.
+
+        Either everything is loaded or nothing; `name` is that of the dump in error messages. `check` is called
+        at the end, when the new content can be read, and may still raise an error.
+
+        Raises:
+            InvalidInput: a line is damaged, or the dump ends too early.
+            Refused: the database has content.
+            SchemaMismatch: the dump was written by a newer version of flowctl.
+        """
+        self.database.driver.create()
+        loading = _Loading(self, DumpReader(lines, name), replace=replace, check=check)
+        return self.database.run(loading.load, Mode.WRITE)
+
+    @reading
+    def accounts_without_password(self) -> set[str]:
+        """Return the names of restored accounts whose password was not set since."""
+        return restored_roles.without_password(self.database)
+
+    def _dump(
+        self, write: Callable[[bytes], object], header: Header, messages: MessageSpool | None
+    ) -> dict[str, int]:
+        def put(line: object) -> None:
+            write(msgspec.json.encode(line) + b"\n")
+
+        rows: dict[str, int] = {}
+        encoder = msgspec.json.Encoder()
+        with self.once():
+            self.database.driver.lift_idle_limit(self.database.cursor())
+            put(header)
+            for table in ALL:
+                part = self._part(table)
+                put(part)
+                rows[part.table] = 0
+                mixed = messages if table is OutboxRow else None
+                for page in self._messages(mixed) if mixed else self._pages(table):
+                    write(encoder.encode_lines(page))
+                    rows[part.table] += len(page)
+            put(End(sum(rows.values())))
+        return rows
+
+    def _part(self, table: type[Table]) -> TableHeader:
+        name = table_name(table)
+        fields = table._meta.columns  # noqa: SLF001
+        return TableHeader(
+            table=name,
+            columns=tuple(fields),
+            binary=tuple(name for name, field in fields.items() if isinstance(field, BytesColumn)),
+            last=self.database.driver.last_number(self.database.cursor(), name),
+        )
+
+    def _pages(self, table: type[Table], name: str = "") -> Iterator[Sequence[Any]]:
+        driver, source = self.database.driver, name or table_name(table)
+        names = ", ".join(f'"{column}"' for column in table._meta.columns)  # noqa: SLF001
+        size = _LARGE_PAGE if table_name(table) in _LARGE else _PAGE
+        pages = driver.pages(self.database.cursor(), f'SELECT {names} FROM "{source}"', size)
+        while True:
+            with driver.at_work():  # the time limit applies to a page, not to the dump
+                page = next(pages, None)
+            if not page:
+                return
+            yield page
+
+    def _messages(self, messages: MessageSpool) -> Iterator[Sequence[Any]]:
+        """Yield the messages of queues, of the outbox, and those sent from it meanwhile.
+
+        Messages that were processed since they were read are omitted.
+        """
+        assert tuple(OutboxRow._meta.columns) == COLUMNS  # noqa: SLF001 - rows of both are mixed
+        for name in (table_name(OutboxRow), SENT):
+            for page in self._pages(OutboxRow, name):
+                messages.add(page)
+        status = "SELECT id, status FROM call WHERE id = {0}"
+        for page in messages.pages():
+            known: dict[str, str] = dict(
+                look_up(self.database, status, [(row[0],) for row in page])
+            )
+            if left := [row for row in page if not _is_over(row[3], known.get(row[0]))]:
+                yield left
+
+    @contextmanager
+    def once(self) -> Iterator[None]:
+        """Raise errors of the driver as ours: a stream cannot be repeated as other units of work."""
+        try:
+            yield
+        except self.database.driver.errors as error:
+            raise self.database.driver.understand(error).error from error
+
+
+def _is_over(queue: str, status: str | None) -> bool:
+    """Return whether a message is obsolete, as its call has this status."""
+    if status is None or TRASH in queue:
+        return False
+    if queue.endswith(DEAD):
+        return status == CallStatus.FINISHED  # it was retried meanwhile
+    return CallStatus(status) in TERMINAL
+
+
+class _Loading:
+    """Loads one dump."""
+
+    def __init__(
+        self, dumps: Dumps, reader: DumpReader, *, replace: bool, check: Callable[[], object]
+    ) -> None:
+        self._dumps, self._database = dumps, dumps.database
+        self._schema = Schema(dumps.database)
+        self._reader = reader
+        self._replace, self._check_content = replace, check
+        self._rows: dict[str, int] = {}
+
+    def load(self) -> Loaded:
+        """Load it, and return what was loaded."""
+        with self._dumps.once():
+            self._database.driver.lift_idle_limit(self._database.cursor())
+            header = self._reader.header()
+            former = None
+            if not self._replace:
+                self._refuse_content()
+            elif self._schema.own_tables():
+                former = restoring.last_numbers(self._database)
+            roles = restored_roles.existing(self._database)
+            self._schema.drop()
+            self._schema.migrate_to(header.schema)
+            self._load_tables()
+            self._schema.migrate_to(wanted())
+            restoring.continue_readers(self._database)
+            incomplete = 0
+            if header.messages and header.at:
+                incomplete = restoring.release(self._database, header.at)
+            if former:
+                restoring.continue_after(self._database, former)
+            restored_roles.record_new(self._database, roles)
+            self._check_content()
+        return Loaded(header=header, rows=self._rows, incomplete=incomplete)
+
+    def _refuse_content(self) -> None:
+        driver = self._database.driver
+        present = self._schema.own_tables()
+        for table in (name for name in map(table_name, ALL) if name not in _SEEDED):
+            if (
+                table in present
+                and self._database.execute(f'SELECT 1 FROM "{table}" LIMIT 1').fetchone()
+            ):
+                raise Refused(
+                    f"{driver.place} is not empty: its table {table} has rows",
+                    remedy="use a new database, or replace this one: flowctl restore FILE --replace",
+                )
+
+    def _load_tables(self) -> None:
+        driver, line = self._database.driver, self._reader.next()
+        while not line.startswith('{"rows"'):
+            part = self._reader.read(line, TableHeader)
+            self._check(part)
+            self._database.execute(f'DELETE FROM "{part.table}"')  # rows of the migrations
+            places = [part.columns.index(column) for column in part.binary]
+            line = self._load_rows(part, places)
+            driver.continue_after(self._database.cursor(), part.table, part.last)
+        self._reader.end(line, sum(self._rows.values()))
+
+    def _load_rows(self, part: TableHeader, places: Sequence[int]) -> str:
+        """Load the rows of a table, and return the line after them."""
+        rows: list[tuple[Any, ...]] = []
+        self._rows[part.table] = size = 0
+        while (line := self._reader.next()).startswith("["):
+            rows.append(self._row(line, part, places))
+            size += len(line)
+            if len(rows) == _PAGE or size > _MOST_WRITTEN:
+                self._insert(part, rows)
+                size = 0
+        self._insert(part, rows)
+        return line
+
+    def _row(self, line: str, part: TableHeader, places: Sequence[int]) -> tuple[Any, ...]:
+        row = self._reader.read(line, list[Any])
+        if len(row) != len(part.columns):
+            raise self._reader.damaged(f"{len(row)} values for {len(part.columns)} columns")
+        for place in places:
+            row[place] = b64decode(row[place])
+        return tuple(row)
+
+    def _insert(self, part: TableHeader, rows: list[tuple[Any, ...]]) -> None:
+        if rows:
+            with self._database.driver.at_work():
+                self._database.driver.insert(
+                    self._database.cursor(), part.table, part.columns, rows, ""
+                )
+            self._rows[part.table] += len(rows)
+            rows.clear()
+
+    def _check(self, part: TableHeader) -> None:
+        """Refuse names that the database does not have: they become part of statements."""
+        if part.table not in self._schema.own_tables():
+            raise self._reader.damaged(f'there is no table "{part.table}"')
+        cursor = self._database.execute(f'SELECT * FROM "{part.table}" LIMIT 0')
+        if unknown := set(part.columns) - {column[0] for column in cursor.description}:
+            raise self._reader.damaged(f'table {part.table} has no column "{min(unknown)}"')

@@ -1,0 +1,121 @@
+"""Makes a restored database ready for daemons that are started later than the backup.
+
+Everything here runs in the transaction that loads the backup.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import NamedTuple
+
+from flowctl.model.calls.messages import Outgoing
+from flowctl.model.states import ACTIVE
+from flowctl.state.calls.outbox import put_timers, timers_of
+from flowctl.state.db.database import Database
+from flowctl.state.db.rows import delete, insert, select, update
+from flowctl.state.db.tables import CounterRow, table_name
+from flowctl.state.db.traffic_tables import LeaseRow, OutboxRow
+from flowctl.state.schema import ALL
+
+_REVISION = CounterRow.name == "revision"
+_LEADER = LeaseRow.name == "leader"
+_NO_DELAY = '%"delay":0.0}'
+
+
+class Numbers(NamedTuple):
+    """The last numbers that a replaced database has given.
+
+    The restored one continues after them. A daemon that still knows the former state would otherwise take a
+    new revision, term or event for one that it has seen.
+    """
+
+    revision: int
+    term: int
+    rows: dict[str, int]
+
+
+def last_numbers(database: Database) -> Numbers:
+    """Return the last numbers of a database; all are 0 if it is empty."""
+    driver, cursor = database.driver, database.cursor()
+    present = driver.tables(cursor)
+    names = [name for name in map(table_name, ALL) if name in present]
+    if not names:
+        return Numbers(0, 0, {})
+    revisions = select(database, [CounterRow.value], _REVISION)
+    terms = select(database, [LeaseRow.term], _LEADER)
+    return Numbers(
+        revision=max((value for (value,) in revisions), default=0),
+        term=max((term for (term,) in terms), default=0),
+        rows={name: driver.last_number(cursor, name) for name in names},
+    )
+
+
+def continue_after(database: Database, former: Numbers) -> None:
+    """Let all numbers grow beyond those of the replaced database, and notify daemons."""
+    driver, cursor, present = database.driver, database.cursor(), last_numbers(database)
+    revision = max(former.revision, present.revision) + 1
+    update(database, CounterRow, [_REVISION], value=revision)
+    term = max(former.term, present.term)
+    if not update(database, LeaseRow, [_LEADER], term=term):  # the backup is older than any leader
+        row = {"name": "leader", "holder": "", "term": term, "expires_at": 0}
+        insert(database, LeaseRow, [row])
+    for name, number in former.rows.items():
+        if number > present.rows.get(name, 0):
+            driver.continue_after(cursor, name, number)
+    driver.notify(cursor)
+
+
+def continue_readers(database: Database) -> None:
+    """Let readers of events continue where they were.
+
+    Postgres orders events by the transaction that wrote them, and now this one has written all.
+    """
+    if database.driver.has_procedures:
+        database.execute(
+            "UPDATE counter SET value = pg_current_xact_id()::text::bigint"
+            " WHERE right(name, 7) = '.writer'"
+        )
+
+
+def release(database: Database, at: datetime) -> int:
+    """Free what daemons held at the moment `at` of the backup; return the number of calls without a message.
+
+    Such calls were accepted after the backup had begun. Their records are deleted, so that a repeated
+    message runs.
+    """
+    # Those of hosts bind agents to their accounts.
+    database.execute("DELETE FROM lease WHERE name <> 'leader' AND substr(name, 1, 5) <> 'host/'")
+    update(database, LeaseRow, [_LEADER], expires_at=0)
+    # They count as running again with their next heartbeat.
+    database.execute("UPDATE agent SET status = 'suspect' WHERE status = 'running'")
+    # A claim contains the message of its call, which was perhaps still queued when the queues were read.
+    database.execute("DELETE FROM outbox WHERE message_id IN (SELECT call_id FROM claim)")
+    # The scheduler returns claims without a worker to their queues.
+    database.execute("UPDATE claim SET worker = '', expires_at = 0")
+    # A timer that a full queue refused during the backup has passed through the outbox.
+    database.execute(
+        "DELETE FROM outbox WHERE (message_id, attempt) IN (SELECT message_id, attempt FROM timer)"
+    )
+    _set_timers(database, at)
+    return _delete_incomplete(database)
+
+
+def _set_timers(database: Database, at: datetime) -> None:
+    """Convert the delayed messages of earlier releases, whose delays count from the backup, to timers."""
+    fields = (OutboxRow.message_id, OutboxRow.attempt, OutboxRow.queue)
+    # Only the keys are read at once: each message may have megabytes.
+    for key in select(database, fields, ~(OutboxRow.outgoing**_NO_DELAY)):
+        where = [field == value for field, value in zip(fields, key, strict=True)]
+        outgoing: Outgoing = select(database, [OutboxRow.outgoing], *where)[0][0]
+        put_timers(database, timers_of([outgoing], at))
+        delete(database, OutboxRow, *where)
+
+
+def _delete_incomplete(database: Database) -> int:
+    missing = " AND ".join(
+        f"NOT EXISTS (SELECT 1 FROM {table} WHERE {key} = call.id)"
+        for table, key in (("outbox", "message_id"), ("timer", "message_id"), ("claim", "call_id"))
+    )
+    statuses = ", ".join(f"'{status}'" for status in ACTIVE)
+    found = database.execute(f"DELETE FROM call WHERE status IN ({statuses}) AND {missing}")
+    return int(found.rowcount)

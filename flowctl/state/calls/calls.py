@@ -1,0 +1,428 @@
+"""Queries for calls, results and runs, and their deletion."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from datetime import datetime, timedelta
+from typing import Any
+
+from peewee import JOIN, SQL, Case, fn
+
+from flowctl.errors import InvalidInput, NotFound, StateDenied
+from flowctl.model.calls.call_queries import SORTED_AT_ONCE, CallFilter, InputRate, RunCount
+from flowctl.model.calls.calls import Call, Result
+from flowctl.model.calls.inputs import Input, restore
+from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
+from flowctl.model.summaries import RunRow
+from flowctl.state.calls.cancels import forget_cancelled
+from flowctl.state.calls.canvas import forget_canvases, patterns_of
+from flowctl.state.db.bulk_sql import chunks
+from flowctl.state.db.database import Repository, reading, snapshot, writing
+from flowctl.state.db.fields import moment
+from flowctl.state.db.rows import count, delete, load, select, within
+from flowctl.state.db.tables import columns
+from flowctl.state.db.traffic_tables import (
+    IS_UNRUN,
+    CallRow,
+    CancelRow,
+    EventRow,
+    FiringRow,
+    ResultRow,
+    SlotRow,
+)
+
+_LISTED = tuple(name for name in Call.__struct_fields__ if name != "output")
+_AT_REST = [*sorted(TERMINAL), CallStatus.WAITING]
+_NEVER = 2**62
+"""Greater than every timestamp."""
+_CHUNK = 500
+_LEAD = timedelta(minutes=1)
+_SHORT = 1000
+"""Bytes of a short result."""
+
+Place = tuple[Any, int]
+"""Where a call is in a sorted listing: the value that it is sorted by, and its number."""
+
+
+class Calls(Repository):
+    """Recorded calls."""
+
+    def call(self, id_or_prefix: str) -> Call:
+        """Return one call with its printed output, if this account may read that.
+
+        Raises:
+            NotFound: no id has this prefix.
+            InvalidInput: several ids have it.
+        """
+        try:
+            return self._found(id_or_prefix, Call.__struct_fields__)
+        except StateDenied:
+            return self._found(id_or_prefix, _LISTED)
+
+    @reading
+    def _found(self, id_or_prefix: str, names: tuple[str, ...]) -> Call:
+        def read(where: Any) -> list[tuple[Any, ...]]:
+            return select(
+                self.database, columns(CallRow, names), where, order=(CallRow.id,), limit=2
+            )
+
+        found = read(CallRow.id == id_or_prefix)
+        if not found and id_or_prefix:
+            found = read((CallRow.id >= id_or_prefix) & (CallRow.id < id_or_prefix + "\U0010ffff"))
+        if not found:
+            raise NotFound("call", id_or_prefix)
+        if len(found) > 1:
+            raise InvalidInput(
+                f'several calls begin with "{id_or_prefix}"', remedy="use a longer prefix"
+            )
+        return Call(**dict(zip(names, found[0], strict=True)))
+
+    @snapshot
+    def calls(self, filter: CallFilter) -> tuple[list[Call], int]:  # noqa: A002
+        """Return a page of calls, without printed output, and their total number.
+
+        If `most` limits the count, a result of `most` + 1 means that there are more.
+        """
+        where = _conditions(filter)
+        query = CallRow.select(*columns(CallRow, _LISTED)).where(*where)
+        query = query.order_by(*_order(filter))
+        page = self.database.rows(query.limit(filter.limit).offset(filter.offset))
+        return [_call(row) for row in page], self._counted(where, filter.most)
+
+    @reading
+    def calls_after(
+        self,
+        filter: CallFilter,  # noqa: A002
+        place: Place | None = None,
+    ) -> tuple[list[Call], Place | None]:
+        """Return the `limit` calls that follow a place in the order of `filter`, without what they printed.
+
+        The second value is the place of the last of them, or None where no call follows. Calls that are
+        recorded between two pages neither shift nor repeat the others. `offset` is ignored.
+        """
+        where = [*_conditions(filter), *(_beyond(filter, place) if place else [])]
+        query = CallRow.select(*columns(CallRow, _LISTED), CallRow.at, CallRow.seq).where(*where)
+        rows = self.database.rows(query.order_by(*_order(filter)).limit(filter.limit))
+        calls = [_call(row[:-2]) for row in rows]
+        if len(rows) < filter.limit:
+            return calls, None
+        column, _ = _sorting(filter)
+        value = rows[-1][-2] if column is CallRow.at else getattr(calls[-1], column.name)
+        return calls, (value, rows[-1][-1])
+
+    def _counted(self, where: Sequence[Any], most: int | None) -> int:
+        if most is None:
+            return count(self.database, CallRow, *where)
+        some = CallRow.select(SQL("1")).where(*where).limit(most + 1)
+        return int(self.database.rows(some.select_from(fn.COUNT(SQL("*"))))[0][0])
+
+    @reading
+    def call_count(self, filter: CallFilter) -> int:  # noqa: A002
+        """Return how many calls there are of which `calls` returns a page."""
+        return count(self.database, CallRow, *_conditions(filter))
+
+    @reading
+    def result(self, call_id: str) -> Result:
+        """Return the result of a call.
+
+        Raises:
+            NotFound: it has none, or it was not stored.
+        """
+        found = self._results(ResultRow.call_id == call_id)
+        if not found:
+            raise NotFound("result", call_id)
+        return found[0]
+
+    @reading
+    def small_results(self, ids: Sequence[str], most: int) -> list[Result]:
+        """Return the results of these calls that have at most `most` bytes; unordered."""
+        return self._results(ResultRow.call_id.in_(list(ids)), fn.LENGTH(ResultRow.body) <= most)
+
+    def _results(self, *where: Any) -> list[Result]:
+        return load(self.database, Result, ResultRow, *where, order=(ResultRow.call_id,))
+
+    @reading
+    def input(self, call_id: str) -> Input | None:
+        """Return the input of a call, or None if it was not recorded."""
+        rows = select(self.database, [CallRow.input, CallRow.input_type], CallRow.id == call_id)
+        return restore(*rows[0]) if rows else None
+
+    @reading
+    def replays(self, ids: Sequence[str]) -> list[Call]:
+        """Return the calls that repeat one of these, oldest first."""
+        found: list[Call] = []
+        for some in chunks(ids):
+            found += self._listed(SQL("replays <> ''"), CallRow.replays.in_(some))
+        return found
+
+    @reading
+    def representatives(self, wanted: CallFilter, times: Sequence[datetime]) -> list[Call]:
+        """Return one matching call for each socket and each period between `times` in which calls ended."""
+        ends = [(CallRow.finished_at <= time, number) for number, time in enumerate(sorted(times))]
+        period = [Case(None, ends, len(ends))] if ends else []
+        first = CallRow.select(fn.MIN(CallRow.seq)).where(*_conditions(wanted))
+        return self._listed(
+            CallRow.seq.in_(first.group_by(CallRow.network, CallRow.socket, *period))
+        )
+
+    @reading
+    def run(self, run_id: str) -> list[Call]:
+        """Return the calls of a run, oldest first."""
+        return self._listed(CallRow.run_id == run_id)
+
+    def _listed(self, *where: Any) -> list[Call]:
+        """Return calls without their printed output, oldest first."""
+        order = (CallRow.at, CallRow.seq)
+        rows = select(self.database, columns(CallRow, _LISTED), *where, order=order)
+        return [_call(row) for row in rows]
+
+    @reading
+    def run_totals(self, ids: Sequence[str]) -> list[RunRow]:
+        """Return the totals of these runs; unordered."""
+        mine = CallRow.run_id.in_(list(ids))
+        began = (CallRow.sent_at, CallRow.received_at, CallRow.started_at)
+        last = (CallRow.finished_at, CallRow.started_at)
+        order = [SQL("parent <> ''"), fn.COALESCE(*began, *last, _NEVER), CallRow.at, CallRow.seq]
+        rank = fn.ROW_NUMBER().over(partition_by=[CallRow.run_id], order_by=order)
+        ranked = CallRow.select(CallRow.run_id, CallRow.network, CallRow.socket, rank.alias("rank"))
+        first = ranked.where(mine).select_from(SQL("run_id"), SQL("network"), SQL("socket"))
+        begins = {row[0]: row[1:] for row in self.database.rows(first.where(SQL("rank = 1")))}
+        query = CallRow.select(
+            CallRow.run_id,
+            fn.COUNT(SQL("*")),
+            fn.SUM(Case(None, [(CallRow.status == CallStatus.FAILED, 1)], 0)),
+            fn.SUM(Case(None, [(CallRow.status.in_(ACTIVE), 1)], 0)),
+            fn.MIN(fn.COALESCE(*began)),
+            fn.MAX(fn.COALESCE(*last)),
+        )
+        return [
+            RunRow(
+                id=run_id,
+                network=begins[run_id][0],
+                socket=begins[run_id][1],
+                calls=int(calls),
+                failed=int(failed),
+                running=int(running),
+                began_at=None if began_at is None else moment(began_at),
+                seconds=None if None in (began_at, ended_at) else (ended_at - began_at) / 1e6,
+            )
+            for run_id, calls, failed, running, began_at, ended_at in self.database.rows(
+                query.where(mine).group_by(CallRow.run_id)
+            )
+            if run_id in begins
+        ]
+
+    @reading
+    def run_count(self, run_id: str) -> RunCount:
+        """Return the number of calls of a run by socket and status."""
+        query = CallRow.select(
+            CallRow.status, fn.COUNT(SQL("*")), fn.COALESCE(fn.SUM(CallRow.outputs), 0)
+        )
+        rows = self.database.rows(query.where(CallRow.run_id == run_id).group_by(CallRow.status))
+        count = {status: (int(calls), int(outputs)) for status, calls, outputs in rows}
+        at_rest = [count.get(status, (0, 0)) for status in _AT_REST]
+        calls = sum(calls for calls, _ in at_rest)
+        return RunCount(
+            calls=calls,
+            outputs=sum(outputs for _, outputs in at_rest),
+            failed=count.get(CallStatus.FAILED, (0, 0))[0],
+            running=sum(calls for calls, _ in count.values()) - calls,
+            waiting=count.get(CallStatus.WAITING, (0, 0))[0],
+        )
+
+    @reading
+    def pace(self, network: str, since: datetime, until: datetime | None = None) -> list[InputRate]:
+        """Return the throughput of the sockets of a network since a time, or in a period.
+
+        Calls received more than a minute before it are not counted: their number is unbounded, and
+        this is read every second.
+        """
+        keys = (CallRow.socket, CallRow.plug, CallRow.status)
+        ran = fn.COALESCE(fn.SUM(CallRow.duration), 0.0)
+        first = fn.MIN(CallRow.finished_at)
+        query = CallRow.select(*keys, fn.COUNT(SQL("*")), ran, first)
+        lately = [CallRow.at >= since - _LEAD, CallRow.finished_at >= since]
+        if until is not None:
+            lately += [CallRow.at <= until, CallRow.finished_at <= until]
+        where = [CallRow.network == network, *lately]
+        return [
+            InputRate(
+                socket=socket,
+                plug=plug,
+                status=status,
+                calls=calls,
+                seconds=float(seconds),
+                first=first,
+            )
+            for socket, plug, status, calls, seconds, first in self.database.rows(
+                query.where(*where).group_by(*keys)
+            )
+        ]
+
+    @reading
+    def short_results(
+        self, network: str, processor: str, since: datetime, limit: int
+    ) -> list[tuple[datetime, str, bytes]]:
+        """Return the end, socket and JSON result of the latest calls whose result is short, oldest first."""
+        query = (
+            CallRow.select(CallRow.finished_at, CallRow.socket, ResultRow.body)
+            .join(ResultRow, on=(ResultRow.call_id == CallRow.id))
+            .where(
+                CallRow.processor == processor,
+                CallRow.network == network,
+                CallRow.at >= since,
+                CallRow.finished_at.is_null(False),
+                ResultRow.content_type == "application/json",
+                fn.LENGTH(ResultRow.body) <= _SHORT,
+            )
+            .order_by(CallRow.at.desc())
+            .limit(limit)
+        )
+        return [(at, socket, bytes(body)) for at, socket, body in self.database.rows(query)][::-1]
+
+    @reading
+    def results_of(self, run_id: str, sockets: Sequence[str]) -> list[tuple[Call, Result]]:
+        """Return the calls of these sockets (`processor.socket`) in a run, with their results."""
+        found = self._with_results(CallRow.run_id == run_id, CallRow.socket.in_(list(sockets)))
+        return [(call, result) for call, result in found if result is not None]
+
+    @reading
+    def outcomes(self, ids: Sequence[str]) -> list[tuple[Call, Result | None]]:
+        """Return those of these calls that have ended, with their results; unordered."""
+        return self._with_results(CallRow.id.in_(list(ids)), CallRow.status.in_(sorted(TERMINAL)))
+
+    @reading
+    def ended(self, ids: Sequence[str]) -> list[Call]:
+        """Return those of these calls that have ended, without their results; unordered."""
+        has_ended = CallRow.status.in_(sorted(TERMINAL))
+        return [
+            call for some in chunks(ids) for call in self._listed(CallRow.id.in_(some), has_ended)
+        ]
+
+    def _with_results(self, *where: Any) -> list[tuple[Call, Result | None]]:
+        """Return calls with their results, oldest first."""
+        names, cut = Result.__struct_fields__, len(_LISTED)
+        query = (
+            CallRow.select(*columns(CallRow, _LISTED), *columns(ResultRow, names))
+            .join(ResultRow, JOIN.LEFT_OUTER, on=(ResultRow.call_id == CallRow.id))
+            .where(*where)
+            .order_by(CallRow.at, CallRow.seq)
+        )
+        return [
+            (
+                _call(row[:cut]),
+                Result(**dict(zip(names, row[cut:], strict=True))) if row[cut] else None,
+            )
+            for row in self.database.rows(query)
+        ]
+
+    def delete_calls(self, filter: CallFilter) -> int:  # noqa: A002
+        """Delete the calls that match a filter, and return their number.
+
+        Open calls are kept, unless the filter selects their status. `limit` and `offset` are ignored.
+        """
+        where = _conditions(filter)
+        if not filter.status:
+            where.append(CallRow.status.in_(sorted(TERMINAL)))
+        return self._delete_all(where, sys.maxsize, with_cancellations=False)
+
+    def expire(
+        self, before: datetime, limit: int, network: str = "", *, with_cancellations: bool = False
+    ) -> int:
+        """Delete at most `limit` calls (of a network) that ended earlier, and return their number."""
+        where = [CallRow.at < before, CallRow.status.in_(sorted(TERMINAL))]
+        where += within(CallRow, network=network)
+        return self._delete_all(where, limit, with_cancellations)
+
+    def _delete_all(self, where: Sequence[Any], limit: int, with_cancellations: bool) -> int:
+        gone = 0
+        while gone < limit:
+            some = self._delete(where, min(_CHUNK, limit - gone), with_cancellations)
+            if not some:
+                break
+            gone += some
+        return gone
+
+    @writing
+    def _delete(self, where: Sequence[Any], limit: int, with_cancellations: bool) -> int:
+        """Delete some calls with everything that refers to them, in one short transaction."""
+        query = CallRow.select(CallRow.id, CallRow.network, CallRow.status, SQL(IS_UNRUN)).where(
+            *where
+        )
+        rows = self.database.rows(query.order_by(CallRow.at).limit(limit))
+        ids = [id_ for id_, *_ in rows]
+        if with_cancellations:
+            # The message of a call that no worker has ended may still be queued.
+            forget_cancelled(self.database, [row[:3] for row in rows if not row[3]])
+        ids += patterns_of(self.database, ids)
+        forget_canvases(self.database, ids)
+        for table in (ResultRow, SlotRow, FiringRow, CancelRow):
+            delete(self.database, table, table.call_id.in_(ids))
+        delete(self.database, EventRow, EventRow.kind == "call", EventRow.object.in_(ids))
+        return delete(self.database, CallRow, CallRow.id.in_(ids))
+
+
+def _sorting(wanted: CallFilter) -> tuple[Any, bool]:
+    """Return the sort column of a listing, and whether it is descending."""
+    key = wanted.sort.removeprefix("-")
+    down = wanted.sort[:1] == "-" if key else not wanted.ascending
+    return CallRow.at if key in ("", *SORTED_AT_ONCE) else getattr(CallRow, key), down
+
+
+def _order(wanted: CallFilter) -> list[Any]:
+    """Return the order of a listing, with missing values last."""
+    column, down = _sorting(wanted)
+    order = [key.desc() if down else key.asc() for key in (column, CallRow.seq)]
+    return order if column is CallRow.at else [column.is_null(), *order]
+
+
+def _beyond(wanted: CallFilter, place: Place) -> list[Any]:
+    """Return the conditions for calls that follow a position in the order of a listing."""
+    column, down = _sorting(wanted)
+    value, seq = place
+    later = CallRow.seq < seq if down else CallRow.seq > seq
+    if value is None:
+        return [column.is_null(), later]
+    further = column < value if down else column > value
+    if column is CallRow.at:  # the first condition is the one that the index serves
+        return [column <= value if down else column >= value, further | later]
+    return [further | ((column == value) & later) | column.is_null()]
+
+
+def _call(row: tuple[Any, ...]) -> Call:
+    return Call(**dict(zip(_LISTED, row, strict=True)))
+
+
+def _conditions(wanted: CallFilter) -> list[Any]:
+    where = within(
+        CallRow,
+        network=wanted.network,
+        processor=wanted.processor,
+        socket=wanted.socket,
+        run_id=wanted.run_id,
+        parent=wanted.parent,
+    )
+    where += _statuses(wanted.status)
+    if wanted.parent:
+        where.append(SQL("parent <> ''"))
+    if wanted.since:
+        where.append(CallRow.at >= wanted.since)
+    if wanted.until:
+        where.append(CallRow.at < wanted.until)
+    if wanted.text:
+        where.append(_mentions(wanted.text))
+    return where or [SQL("1 = 1")]
+
+
+def _statuses(wanted: tuple[CallStatus, ...]) -> list[Any]:
+    """Return the condition on the status, in the form that the partial index supports."""
+    if not wanted:
+        return []
+    rest = [] if CallStatus.FINISHED in wanted else [SQL("status <> 'finished'")]
+    return [CallRow.status.in_(list(wanted)), *rest]
+
+
+def _mentions(text: str) -> Any:
+    """Return the condition that a call's id or error contains this text, ignoring case."""
+    return CallRow.id.contains(text) | CallRow.error.contains(text)

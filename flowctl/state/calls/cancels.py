@@ -1,0 +1,223 @@
+"""Cancellation of calls, canvases and runs: requested here, polled by the workers.
+
+Queued calls may not be recorded yet, so only IDs are stored. Workers end matching calls that run, and drop
+matching deliveries. They confirm that in `confirmations.py`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from datetime import datetime
+from typing import Any
+
+from peewee import SQL
+
+from flowctl.errors import Refused
+from flowctl.model.calls.call_events import BY_USER
+from flowctl.model.calls.call_queries import Cancelled
+from flowctl.model.calls.calls import Event
+from flowctl.model.ids import CallId, RunId, alone, in_network
+from flowctl.model.states import ACTIVE, CallStatus
+from flowctl.planning.canvas_transaction import CanvasChanges
+from flowctl.state.calls.canvas import close_patterns, forget_canvases, patterns_of
+from flowctl.state.calls.join_values import take
+from flowctl.state.calls.joins import lock_places
+from flowctl.state.calls.outbox import put
+from flowctl.state.db.bulk_sql import chunks, insert_new, look_up
+from flowctl.state.db.canvas_tables import CanvasRow
+from flowctl.state.db.database import Database, Repository, reading, writing
+from flowctl.state.db.fields import micros
+from flowctl.state.db.rows import bump_revision, delete, exactly, select, update, write_events
+from flowctl.state.db.tables import NetworkRow
+from flowctl.state.db.traffic_tables import (
+    IS_UNRUN,
+    CallRow,
+    CancelRow,
+    DroppedRow,
+    GatheringRow,
+    SlotRow,
+)
+
+_DROPPED = "SELECT id, at FROM dropped WHERE id = {0}"
+
+
+class Cancels(Repository):
+    """Requests to cancel calls, canvases and runs."""
+
+    @writing
+    def cancel(self, call_id: CallId) -> None:
+        """Cancel a call that runs, or is queued and perhaps not recorded yet.
+
+        Raises:
+            Refused: it has ended, or does not wait for a worker.
+        """
+        bump_revision(self.database)
+        now = self.database.clock.now()
+        # A purged message may be restored.
+        may_not_return = ~(SQL(IS_UNRUN) & (CallRow.status == CallStatus.CANCELLED))
+        rows = select(self.database, [CallRow.status], CallRow.id == call_id, may_not_return)
+        status = next((status for (status,) in rows), CallStatus.RECEIVED)
+        if status not in ACTIVE:
+            raise Refused(
+                f"call {call_id} is {status}: there is nothing to cancel",
+                remedy=f"use `flowctl cancel --run {call_id}` to cancel its whole run with all queued calls",
+            )
+        self._drop([alone(call_id)], now)
+
+    @reading
+    def cancels(self, worker: str) -> list[CallId]:
+        """Return the running calls of a worker that clients of earlier releases want to cancel."""
+        query = (
+            CancelRow.select(CancelRow.call_id)
+            .join(CallRow, on=(CallRow.id == CancelRow.call_id))
+            .where(CallRow.worker == worker, CallRow.status == CallStatus.RUNNING)
+        )
+        return [CallId(call_id) for (call_id,) in self.database.rows(query)]
+
+    @writing
+    def cancel_canvas(self, canvas_id: CallId) -> bool:
+        """Cancel a canvas and those nested in it; return whether it was running."""
+        bump_revision(self.database)
+        ids = self._within(canvas_id)
+        if not self._lock_canvases(CanvasRow.id.in_(ids)):
+            return False
+        now = self.database.clock.now()
+        self._notify_outer(canvas_id, now)
+        self._drop(ids, now)
+        close_patterns(self.database, patterns_of(self.database, ids), CallStatus.CANCELLED, now)
+        self._close([CallRow.id.in_(ids)], now)
+        forget_canvases(self.database, ids)
+        return True
+
+    def _notify_outer(self, canvas_id: CallId, now: datetime) -> None:
+        """Tell the canvas that contains this one as a step that no result will follow."""
+        turn = CanvasChanges(now)
+        for (canvas,) in select(self.database, [CanvasRow.canvas], CanvasRow.id == canvas_id):
+            if canvas.outer:
+                turn.exit_broken(canvas, canvas.id, BY_USER)
+        put(self.database, turn.outgoing)
+
+    def _within(self, canvas_id: CallId) -> list[CallId]:
+        """Return a canvas and all canvases nested in it."""
+        found = [canvas_id]
+        for call_id in found:  # it grows during the iteration
+            for parents in chunks([call_id, *patterns_of(self.database, [call_id])]):
+                query = CanvasRow.select(CanvasRow.id)
+                query = query.join(CallRow, on=(CallRow.id == CanvasRow.id))
+                below = [SQL("parent <> ''"), CallRow.parent.in_(parents)]
+                rows = self.database.rows(query.where(*below))
+                found += [CallId(id_) for (id_,) in rows]
+        return found
+
+    @writing
+    def cancel_run(self, run_id: RunId) -> Cancelled:
+        """Cancel a run: canvases and waiting joins now, other calls when workers reach them."""
+        bump_revision(self.database)
+        now = self.database.clock.now()
+        mine = CallRow.run_id == run_id
+        ids = CallRow.select(CallRow.id).where(mine)
+        canvases = self._lock_canvases(CanvasRow.id.in_(ids))
+        values = self._let_go(ids)
+        self._drop([run_id], now)
+        self._close([mine], now)
+        forget_canvases(self.database, canvases)
+        query = CallRow.select(CallRow.id).where(mine, CallRow.status.in_(list(ACTIVE)))
+        event = Event(
+            id=0,
+            at=now,
+            kind="run",
+            object=run_id,
+            action="cancelled",
+            note=BY_USER.message,
+            run_id=run_id,
+        )
+        write_events(self.database, [event])
+        return Cancelled(
+            run_id=run_id,
+            calls=len(self.database.rows(query)),
+            values=values,
+            canvases=len(canvases),
+        )
+
+    def _let_go(self, ids: Any) -> int:
+        """Delete the values that calls of these ids have in joins; return their number."""
+        query = SlotRow.select(SlotRow.call_id, SlotRow.socket, SlotRow.key)
+        query = query.where(SlotRow.call_id.in_(ids))
+        places = sorted({(socket, key) for _, socket, key in self.database.rows(query)})
+        lock_places(self.database, places)
+        held = [id_ for id_, *_ in self.database.rows(query)]
+        take(self.database, held)
+        for socket, key in places:
+            delete(self.database, GatheringRow, *exactly(GatheringRow, socket=socket, key=key))
+        return len(held)
+
+    def _lock_canvases(self, where: Any) -> list[CallId]:
+        fields = order = (CanvasRow.id,)
+        rows = select(self.database, fields, where, order=order, locked=True)
+        return [CallId(id_) for (id_,) in rows]
+
+    def _drop(self, ids: Sequence[str], now: datetime) -> None:
+        """Let workers drop the messages of these calls, canvases and runs.
+
+        Nothing may be on record that assigns them to a network. So an account that is limited to networks
+        writes a key for each of these, which applies to no other.
+        """
+        from flowctl.state.accounts.accounts import Accounts  # only now: workers do not need them
+
+        networks = Accounts(self.database).limits()
+        keys = [in_network(network, id_) for id_ in ids for network in networks] or ids
+        insert_new(self.database, "dropped", ("id", "at"), [(key, micros(now)) for key in keys])
+
+    def _networks(self) -> list[str]:
+        """Return all networks that the present user may read."""
+        return [name for (name,) in select(self.database, [NetworkRow.name])]
+
+    def _close(self, where: Sequence[Any], now: datetime) -> None:
+        """Close calls that wait for something which will not happen."""
+        update(
+            self.database,
+            CallRow,
+            [*where, CallRow.status == CallStatus.WAITING],
+            status=CallStatus.CANCELLED,
+            finished_at=now,
+            failure=BY_USER,
+            error=f"{BY_USER.type}: {BY_USER.message}",
+        )
+
+    @reading
+    def dropped(self, after: int, network: str = "") -> tuple[int, list[str]]:
+        """Return the cancelled ids after a position in their order, and the new position.
+
+        Those that apply only to another network than `network` still begin with its name.
+        """
+        fields, order = (DroppedRow.seq, DroppedRow.id), (DroppedRow.seq,)
+        rows = select(self.database, fields, DroppedRow.seq > after, order=order)
+        ids = [key.removeprefix(in_network(network, "")) for _, key in rows]
+        return max([after, *(seq for seq, _ in rows)]), ids
+
+    @reading
+    def are_dropped(
+        self, ids: Sequence[str], before: datetime | None = None, *, network: str = ""
+    ) -> set[str]:
+        """Return those of these ids that were cancelled in a network, or in any (before `before`, if given)."""
+        networks = [network] if network else self._networks()
+        keys = {in_network(name, id_): id_ for id_ in ids for name in networks}
+        keys |= {id_: id_ for id_ in ids}
+        rows = look_up(self.database, _DROPPED, [(key,) for key in keys])
+        return {keys[key] for key, at in rows if before is None or at < micros(before)}
+
+    @writing
+    def forget_dropped(self, before: datetime) -> int:
+        """Delete older cancellations, and return their number."""
+        return delete(self.database, DroppedRow, DroppedRow.at < before)
+
+
+def forget_cancelled(database: Database, calls: Iterable[tuple[str, str, str]]) -> None:
+    """Delete the cancellations of single calls, given by ID, network and status; those of their runs remain.
+
+    A key that is sent again makes the same ID. Those of failed calls remain, too: their dead letters must not
+    run.
+    """
+    ended = [(id_, network) for id_, network, status in calls if status != CallStatus.FAILED]
+    keys = [key for id_, network in ended for key in (alone(id_), in_network(network, alone(id_)))]
+    delete(database, DroppedRow, DroppedRow.id.in_(keys))

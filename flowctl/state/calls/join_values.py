@@ -1,0 +1,129 @@
+"""Storage of join values, and the records of their calls."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Set as AbstractSet
+from datetime import datetime
+from operator import itemgetter
+from typing import Any, TypeVar
+
+from msgspec import structs
+
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.joining import Arrival, Slot
+from flowctl.model.ids import CallId
+from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.state.calls.commit import BEGINNING, COLUMNS, call_row
+from flowctl.state.db.bulk_sql import chunks, delete_keys, look_up, upsert
+from flowctl.state.db.database import Database
+from flowctl.state.db.fields import micros
+from flowctl.state.db.rows import insert_many, select
+from flowctl.state.db.tables import columns
+from flowctl.state.db.traffic_tables import IS_UNRUN, FiringRow, SlotRow
+
+Held = tuple[str, Slot]
+"""A value, and the call that contributed it."""
+
+_FIRED = (
+    "SELECT call_id, position, socket, key, argument, message, content_type"
+    " FROM firing WHERE call_id = {0}"
+)
+_WAITING = "SELECT call_id FROM slot WHERE call_id = {0}"
+_OVER = ", ".join(f"'{status}'" for status in sorted(TERMINAL))
+_ENDED = f"SELECT id FROM call WHERE id = {{0}} AND status IN ({_OVER}) AND NOT {IS_UNRUN}"
+CLOSE = (
+    f"UPDATE call SET status = '{CallStatus.JOINED}', finished_at = {{}}"
+    f" WHERE status = '{CallStatus.WAITING}' AND id IN"
+)
+"""Marks waiting calls whose values were used by another call."""
+
+T = TypeVar("T")
+
+
+def held(database: Database, *where: Any, limit: int | None = None) -> list[Held]:
+    """Return the values that match all conditions, oldest first."""
+    names, order = Slot.__struct_fields__, (SlotRow.seq,)
+    fields = [SlotRow.call_id, *columns(SlotRow, names)]
+    rows = select(database, fields, *where, order=order, limit=limit)
+    return [(call, Slot(**dict(zip(names, row, strict=True)))) for call, *row in rows]
+
+
+def slot_of(socket: str, key: str, argument: str, message: Any, content_type: str) -> Slot:
+    """Return a value from its columns as the database returns them."""
+    decoded = SlotRow.message.python_value(message)
+    return Slot(
+        socket=socket, key=key, argument=argument, message=decoded, content_type=content_type
+    )
+
+
+def answered(database: Database, calls: Sequence[str]) -> dict[CallId, list[Slot] | None]:
+    """Return those of these calls whose values arrived before, with the values they ran with.
+
+    Outcomes are read last: a call may end between the two queries, which deletes its values.
+    Otherwise it would appear in neither query, and run again with values of others.
+    """
+    looks = [(call,) for call in dict.fromkeys(calls)]
+    used: dict[CallId, list[Slot]] = {}
+    fired = sorted(look_up(database, _FIRED, looks), key=itemgetter(0, 1))
+    for call, _, *values in fired:
+        used.setdefault(call, []).append(slot_of(*values))
+    found: dict[CallId, list[Slot] | None] = {}
+    for query in (_WAITING, _ENDED):
+        found |= dict.fromkeys(id_ for (id_,) in look_up(database, query, looks))
+    return found | used
+
+
+def write(
+    database: Database,
+    fresh: Mapping[CallId, Arrival],
+    fired: Mapping[CallId, list[Held]],
+    spent: AbstractSet[str],
+    moved: Collection[str] = (),
+) -> None:
+    """Write the result of a batch of values: the waiting ones, and the calls to run.
+
+    `fired` has the values of each new call, none if it waits. The values of `spent` calls are not
+    needed any more: new ones never become rows. `moved` are calls whose values were already moved.
+    """
+    used = {call for values in fired.values() for call, _ in values} | spent
+    stored = [arrival for call, arrival in fresh.items() if call not in spent]
+    take(database, sorted(spent - fresh.keys()))
+    rows = [structs.asdict(arrival.slot) | {"call_id": arrival.call.id} for arrival in stored]
+    insert_many(database, SlotRow, rows)
+    rows = [
+        structs.asdict(slot) | {"call_id": call, "position": position}
+        for call, values in fired.items()
+        for position, (owner, slot) in enumerate(values)
+        if owner not in moved
+    ]
+    insert_many(database, FiringRow, rows)
+    now = database.clock.now()
+    calls = [
+        _waiting_record(arrival.call, fired[id_], id_ in used, now)
+        for id_, arrival in fresh.items()
+    ]
+    upsert(database, "call", COLUMNS, [call_row(database, call) for call in calls], BEGINNING)
+    close(database, sorted(used - fresh.keys() - set(moved)))
+
+
+def _waiting_record(call: Call, values: Sequence[Held], is_used: bool, now: datetime) -> Call:
+    """Return the record of a call whose value has just arrived."""
+    if values:
+        return structs.replace(call, status=CallStatus.RECEIVED)
+    if is_used:
+        return structs.replace(call, status=CallStatus.JOINED, finished_at=now)
+    return structs.replace(call, status=CallStatus.WAITING)
+
+
+def take(database: Database, calls: Sequence[str]) -> None:
+    """Delete the values contributed by these calls."""
+    delete_keys(database, "slot", "call_id", calls)
+
+
+def close(database: Database, calls: Sequence[str]) -> None:
+    """Mark waiting calls whose values were used by another call."""
+    now, one = micros(database.clock.now()), database.driver.parameter
+    for some in chunks(calls):
+        marks = ",".join([one] * len(some))
+        database.execute(f"{CLOSE.format(one)} ({marks})", [now, *some])

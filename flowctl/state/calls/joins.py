@@ -1,0 +1,173 @@
+"""Joins: values that wait for each other, and the call that runs when they are complete.
+
+A value is stored under a lock of its join (socket and key), so it is used exactly as often as the
+mode of the join specifies: with `zip` once, in order; with `latest` until another value of its
+argument arrives. The input of a call is kept until its outcome is recorded, so a repeated message
+gets the same input.
+
+Values are processed in batches. Those that meet in one batch never become rows. Waiting values are
+read for all joins of the batch in a few statements, and no more of an argument than it can use.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict, deque
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import pairwise
+from operator import itemgetter
+
+from peewee import fn
+
+from flowctl.model.calls.joining import Arrival, Slot
+from flowctl.model.ids import CallId
+from flowctl.state.calls import gathers
+from flowctl.state.calls.join_values import Held, answered, slot_of, write
+from flowctl.state.db.bulk_sql import look_up
+from flowctl.state.db.database import Database, Repository, idempotent_writing
+from flowctl.state.db.traffic_tables import SlotRow
+
+Place = tuple[str, str]
+"""Socket and key, which identify a join."""
+Queues = dict[Place, dict[str, deque[Held]]]
+"""Waiting values by join and argument, oldest first."""
+
+_ALL = 2**31
+_BETWEEN = (
+    "SELECT socket, key FROM slot"
+    " WHERE socket = {0} AND key = {1} AND argument > {2} AND argument < {3} LIMIT 1"
+)
+_OLDEST = (
+    "SELECT seq, call_id, socket, key, argument, message, content_type FROM slot"
+    " WHERE socket = {0} AND key = {1} AND argument = {2} ORDER BY seq LIMIT {3}"
+)
+
+
+class Joins(Repository):
+    """Waiting values."""
+
+    @idempotent_writing
+    def arrive(self, arrivals: Sequence[Arrival]) -> dict[CallId, list[Slot] | None]:
+        """Store values; return the input of each call that is now complete, else None.
+
+        The values have the order of `needs`, followed by other present arguments; those of a gather
+        have the order of their indexes. A repeated value gets the same answer again.
+        """
+        lock_places(
+            self.database, {(arrival.slot.socket, arrival.slot.key) for arrival in arrivals}
+        )
+        known = answered(self.database, [arrival.call.id for arrival in arrivals])
+        fresh = {arrival.call.id: arrival for arrival in arrivals if arrival.call.id not in known}
+        gathered = {id_: arrival for id_, arrival in fresh.items() if arrival.mode == "gather"}
+        others = {id_: arrival for id_, arrival in fresh.items() if id_ not in gathered}
+        fired = _join(self.database, others) if others else {}
+        fired |= (
+            gathers.join(self.database, gathers.separate_late(self.database, gathered))
+            if gathered
+            else {}
+        )
+        return known | {id_: [slot for _, slot in used] or None for id_, used in fired.items()}
+
+
+def lock_places(database: Database, places: Iterable[tuple[str, str]]) -> None:
+    """Lock joins (socket and key) in a fixed order, which prevents deadlocks."""
+    names = sorted(f"{socket}\x1f{key}" for socket, key in places)
+    if database.driver.lock and names:
+        database.execute(
+            "SELECT pg_advisory_xact_lock(hashtextextended(place, 0))"
+            " FROM unnest(%s) WITH ORDINALITY AS places (place, n) ORDER BY n",
+            (names,),
+        )
+
+
+def _join(database: Database, fresh: Mapping[CallId, Arrival]) -> dict[CallId, list[Held]]:
+    """Store new values and run the calls that they complete; return the input of each, if any."""
+    waiting = _waiting(database, fresh.values())
+    spent: set[str] = set()
+    fired = {call: _complete(arrival, waiting, spent) for call, arrival in fresh.items()}
+    write(database, fresh, fired, spent)
+    return fired
+
+
+def _complete(arrival: Arrival, waiting: Queues, spent: set[str]) -> list[Held]:
+    """Add a value; return the first value of each argument if no required one is missing.
+
+    The calls whose values are not needed any more are added to `spent`.
+    """
+    slot, replaces = arrival.slot, arrival.mode == "latest"
+    queues = waiting[slot.socket, slot.key]
+    queue = queues.setdefault(slot.argument, deque())
+    if replaces:
+        spent.update(call for call, _ in queue)
+        queue.clear()
+    queue.append((arrival.call.id, slot))
+    if not all(queues.get(name) for name in arrival.needs):
+        return []
+    others = sorted(name for name in queues if queues[name] and name not in arrival.needs)
+    names = (
+        *arrival.needs,
+        *(name for name in others if name in arrival.takes or not arrival.takes),
+    )
+    if replaces:
+        return [queues[name][0] for name in names]
+    used = [queues[name].popleft() for name in names]
+    spent.update(call for call, _ in used)
+    return used
+
+
+# Values of earlier batches
+
+
+def _waiting(database: Database, arrivals: Iterable[Arrival]) -> Queues:
+    """Return the waiting values of these joins, as many of each argument as can be used."""
+    names: dict[Place, set[str]] = defaultdict(set)
+    most: Counter[Place] = Counter()
+    replaced: set[tuple[str, str, str]] = set()
+    for arrival in arrivals:
+        place = arrival.slot.socket, arrival.slot.key
+        names[place] |= {*arrival.needs, arrival.slot.argument}
+        most[place] += 1
+        if arrival.mode == "latest":
+            replaced.add((*place, arrival.slot.argument))
+    for place in _places_with_optional(database, names):
+        names[place].update(_arguments(database, place))
+    found: Queues = {place: {} for place in names}
+    wanted = [
+        (*place, name, _ALL if (*place, name) in replaced else most[place])
+        for place in names
+        for name in names[place]
+    ]
+    for call, slot in _first(database, wanted):
+        queues = found[slot.socket, slot.key]
+        queues.setdefault(slot.argument, deque()).append((call, slot))
+    return found
+
+
+def _places_with_optional(database: Database, names: Mapping[Place, set[str]]) -> set[Place]:
+    """Return the joins with waiting values of optional arguments."""
+    looks = [(*place, *gap) for place, known in names.items() for gap in _gaps(known)]
+    return set(look_up(database, _BETWEEN, looks))
+
+
+def _gaps(names: Iterable[str]) -> Iterator[tuple[str, str]]:
+    """Return the ranges between names, as pairs of the last before and the first after."""
+    edges = ["", *sorted(names), "\U0010ffff"]
+    return ((after, before) for after, before in pairwise(edges) if after < before)
+
+
+def _arguments(database: Database, place: Place) -> list[str]:
+    """Return the arguments that have values, with one index lookup each."""
+    names: list[str] = []
+    while True:
+        where = [SlotRow.socket == place[0], SlotRow.key == place[1]]
+        if names:
+            where.append(SlotRow.argument > names[-1])
+        ((name,),) = database.rows(SlotRow.select(fn.MIN(SlotRow.argument)).where(*where))
+        if name is None:
+            return names
+        names.append(name)
+
+
+def _first(database: Database, wanted: Sequence[tuple[str, str, str, int]]) -> Iterator[Held]:
+    """Return the first values of arguments (socket, key, name, count), oldest first."""
+    for _, call, *values in sorted(look_up(database, _OLDEST, wanted), key=itemgetter(0)):
+        yield call, slot_of(*values)

@@ -1,0 +1,69 @@
+"""Reopens the records of failed and purged calls before their messages are sent back."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+from typing import Any
+
+from peewee import SQL
+
+from flowctl.model.calls.calls import Event
+from flowctl.model.states import CallStatus
+from flowctl.state.calls.canvas import Canvases
+from flowctl.state.db.bulk_sql import chunks
+from flowctl.state.db.database import reading, writing
+from flowctl.state.db.rows import select, update, write_events
+from flowctl.state.db.traffic_tables import IS_UNRUN, CallRow
+
+
+class RetriedCalls(Canvases):
+    """Reopens failed calls."""
+
+    def reopen(self, ids: Sequence[str]) -> int:
+        """Reopen these failed calls, so that their next outcome counts; return their number.
+
+        Do this before the messages are sent: outcomes of closed calls are not recorded. Calls that
+        did not fail or are not recorded are unchanged.
+        """
+        return sum(self._reopen(some, CallRow.status == CallStatus.FAILED) for some in chunks(ids))
+
+    def restore(self, ids: Sequence[str], *, sent_at: datetime | None = None) -> int:
+        """Reopen those of these calls that ended without a worker, because their messages return.
+
+        `sent_at` is the time of new messages with the same key.
+        """
+        values = {"sent_at": sent_at} if sent_at else {}
+        return sum(self._reopen(some, SQL(IS_UNRUN), **values) for some in chunks(ids))
+
+    @reading
+    def queued_again(self, ids: Sequence[str]) -> set[str]:
+        """Return those of these calls that were reopened, and that no worker has received since."""
+        is_queued = CallRow.status == CallStatus.QUEUED
+        found = (
+            select(self.database, [CallRow.id], CallRow.id.in_(some), is_queued)
+            for some in chunks(ids)
+        )
+        return {id_ for rows in found for (id_,) in rows}
+
+    @writing
+    def _reopen(self, /, ids: Sequence[str], condition: Any, **values: Any) -> int:
+        failed: list[Any] = [CallRow.id.in_(list(ids)), condition]
+        fields = (CallRow.id, CallRow.network, CallRow.run_id, CallRow.error)
+        now = self.database.clock.now()
+        write_events(
+            self.database,
+            [
+                Event(
+                    id=0, at=now, kind="call", object=id_, action="sent again",
+                    note=f"after {error}", network=network, run_id=run_id,
+                )
+                for id_, network, run_id, error in select(self.database, fields, *failed)
+            ],
+        )  # fmt: skip
+        count = update(
+            self.database, CallRow, failed,
+            status=CallStatus.QUEUED, finished_at=None, failure=None, error="", **values,
+        )  # fmt: skip
+        self._reopen_canvases(ids)
+        return count

@@ -1,0 +1,216 @@
+"""Timers: messages that wait in the database until they are due, for a delay or a retry.
+
+They are written by `outbox.put`, in the transaction of whatever causes them. A timer fires by moving to the
+outbox in one transaction, so any number of processes may fire timers, and each fires once.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from typing import Any
+
+from msgspec import structs
+from peewee import SQL, Tuple, fn
+
+from flowctl.model.calls.messages import Message, Outgoing, Timer
+from flowctl.model.ids import CallId, alone
+from flowctl.model.networks.naming import is_trash
+from flowctl.state.calls.outbox import KEY, forget, keys, put, put_timers
+from flowctl.state.db.bulk_sql import chunks, delete_rows, look_up
+from flowctl.state.db.database import Repository, reading, writing
+from flowctl.state.db.fields import micros, moment
+from flowctl.state.db.rows import delete, select, server_time, update
+from flowctl.state.db.traffic_tables import TimerRow
+
+_FIELDS = (TimerRow.queue, TimerRow.message, TimerRow.due_at, TimerRow.place)
+_ORDER = (TimerRow.due_at, TimerRow.place)
+_IS_ACTIVE = TimerRow.in_trash == 0
+_CHUNK = 5_000
+"""Timers that are moved or deleted in one transaction, so that others do not wait long."""
+
+
+class Timers(Repository):
+    """Delayed messages, by the queue that they are for."""
+
+    @writing
+    def add(self, messages: Sequence[Outgoing]) -> None:
+        """Store messages with a delay; one that is stored already keeps its due time."""
+        put(self.database, [(outgoing.message.id, outgoing) for outgoing in messages])
+
+    @writing
+    def adopt(self, messages: Sequence[Outgoing]) -> None:
+        """Replace delayed messages that an earlier release left in the outbox by timers."""
+        forget(self.database, messages)
+        self.add(messages)
+
+    @reading
+    def seconds_left(
+        self, queues: Collection[str] | None = None, *, without: Collection[str] = ()
+    ) -> float | None:
+        """Return the seconds until the next timer of these queues, or of all, is due; None without timers."""
+        if queues is None:
+            where = _selection(None, without)
+            rows = select(self.database, [TimerRow.due_at], *where, order=_ORDER, limit=1)
+            times = [due_at for (due_at,) in rows]
+        else:
+            # By queue, which reads one entry of an index however many timers there are.
+            first = "SELECT due_at FROM timer WHERE queue = {0} ORDER BY due_at LIMIT 1"
+            names = [(name,) for name in queues if name not in without]
+            times = [moment(due_at) for (due_at,) in look_up(self.database, first, names)]
+        return (min(times) - server_time(self.database)).total_seconds() if times else None
+
+    @writing
+    def fire(
+        self, limit: int, queues: Collection[str] | None = None, *, without: Collection[str] = ()
+    ) -> list[Timer]:
+        """Move the first due timers of these queues, or of all, to the outbox, and return them."""
+        where = [*_selection(queues, without), TimerRow.due_at <= server_time(self.database)]
+        rows = select(self.database, _FIELDS, *where, order=_ORDER, limit=limit, locked=True)
+        timers = [Timer(*row) for row in rows]
+        messages = [timer.outgoing for timer in timers]
+        delete_rows(self.database, "timer", *keys(messages))
+        put(self.database, [(outgoing.message.id, outgoing) for outgoing in messages])
+        return timers
+
+    @writing
+    def settle(self, sent: Sequence[Timer], refused: Sequence[Timer]) -> None:
+        """Delete fired timers from the outbox; those that the broker has `refused` are due again."""
+        forget(self.database, [timer.outgoing for timer in (*sent, *refused)])
+        put_timers(self.database, refused)
+
+    @writing
+    def expedite(self, cancelled: Iterable[str]) -> int:
+        """Make the timers of cancelled calls, runs and canvases due now; return their number.
+
+        The keys are those of the table `dropped`.
+        """
+        by_network: defaultdict[str, list[str]] = defaultdict(list)
+        for key in cancelled:
+            network, _, name = key.rpartition(":")
+            by_network[network].append(name)
+        now, count = server_time(self.database), 0
+        for network, names in by_network.items():
+            inside = [TimerRow.queue > f"{network}.", TimerRow.queue < f"{network}/"]
+            calls = [name.removeprefix(alone("")) for name in names if name.startswith(alone(""))]
+            groups = [name for name in names if name and not name.startswith(alone(""))]
+            for column, values in (
+                (TimerRow.message_id, calls),
+                (TimerRow.run_id, groups),
+                (TimerRow.canvas, groups),
+            ):
+                for some in chunks(values):
+                    where = [column.in_(some), TimerRow.due_at > now, *(inside if network else ())]
+                    count += update(self.database, TimerRow, where, due_at=now)
+        return count
+
+    @reading
+    def counts(self, queues: Iterable[str]) -> dict[str, int]:
+        """Return the number of timers of each of these queues that has any."""
+        found: dict[str, int] = {}
+        for some in chunks(sorted(set(queues))):
+            query = TimerRow.select(TimerRow.queue, fn.COUNT(SQL("*")))
+            query = query.where(TimerRow.queue.in_(some)).group_by(TimerRow.queue)
+            found |= dict(self.database.rows(query))
+        return found
+
+    @reading
+    def delayed(self, queue: str, ids: Iterable[str]) -> set[str]:
+        """Return those of these calls that have a timer for a queue."""
+        query = "SELECT message_id FROM timer WHERE message_id = {0} AND queue = {1}"
+        return {id_ for (id_,) in look_up(self.database, query, [(id_, queue) for id_ in ids])}
+
+    def messages(self, queue: str, limit: int, offset: int = 0) -> list[Message]:
+        """Return the messages that wait for a queue, with `delayed_until`, in the order of their due times."""
+        return [_listed(timer) for timer in self._page(queue, None, limit, offset)]
+
+    def pages(self, queue: str, size: int) -> Iterator[list[Message]]:
+        """Yield all messages of `messages`, some at once."""
+        last = None
+        while page := self._page(queue, last, size, 0):
+            yield [_listed(timer) for timer in page]
+            last = page[-1]
+
+    @reading
+    def _page(self, queue: str, after: Timer | None, limit: int, offset: int) -> list[Timer]:
+        order = (*_ORDER, TimerRow.message_id)
+        query = TimerRow.select(*_FIELDS).where(TimerRow.queue == queue)
+        if after:
+            query = query.where(
+                Tuple(*order) > Tuple(micros(after.due_at), after.place, after.message.id)
+            )
+        rows = self.database.rows(query.order_by(*order).limit(limit).offset(offset))
+        return [Timer(*row) for row in rows]
+
+    @reading
+    def find(self, message_id: str, *, with_payload: bool = True) -> Timer | None:
+        """Return the timer of a call, if possible one that is not in the trash.
+
+        Without its payload, the message has only its IDs and its attempt, and an empty content type.
+        """
+        fields = (TimerRow.queue, TimerRow.due_at, TimerRow.attempt, TimerRow.run_id)
+        payload = (TimerRow.message,) if with_payload else ()
+        where, order = TimerRow.message_id == message_id, (TimerRow.in_trash,)
+        rows = select(self.database, (*fields, *payload), where, order=order, limit=1)
+        for queue, due_at, attempt, run_id, *whole in rows:
+            bare = Message(
+                id=CallId(message_id), run_id=run_id, attempt=attempt, body=b"", content_type=""
+            )
+            return Timer(queue, whole[0] if whole else bare, due_at)
+        return None
+
+    def move(
+        self, source: str, target: str, *, ids: Sequence[str] | None = None, limit: int = 0
+    ) -> int:
+        """Move timers (all, the first `limit`, or those named) to another queue; return their number.
+
+        They keep their due times, but do not fire while they are in the trash.
+        """
+        return self._change_all(source, target, ids, limit) if source != target else 0
+
+    def remove(self, queue: str, ids: Sequence[str] | None = None) -> int:
+        """Delete the timers of a queue, or those named; return their number."""
+        return self._change_all(queue, None, ids, 0)
+
+    def _change_all(
+        self, source: str, target: str | None, ids: Sequence[str] | None, limit: int
+    ) -> int:
+        if not self.counts([source]):  # needs no privilege to change timers
+            return 0
+        count = 0
+        for named in [None] if ids is None else chunks(ids):
+            while size := min(_CHUNK, limit - count) if limit else _CHUNK:
+                changed = self._change(source, target, named, size)
+                count += changed
+                if changed < size:
+                    break
+        return count
+
+    @writing
+    def _change(
+        self, source: str, target: str | None, ids: Sequence[str] | None, limit: int
+    ) -> int:
+        """Move the first timers of a queue to `target`, or delete them."""
+        fields = (TimerRow.message_id, TimerRow.attempt)
+        mine = TimerRow.queue == source
+        where = [mine, *([] if ids is None else [TimerRow.message_id.in_(list(ids))])]
+        rows = select(self.database, fields, *where, order=_ORDER, limit=limit, locked=True)
+        chosen = [mine, TimerRow.message_id.in_([message_id for message_id, _ in rows])]
+        if rows and target is None:
+            delete(self.database, TimerRow, *chosen)
+        elif rows and target:
+            # A key that was sent again makes the same message.
+            delete_rows(self.database, "timer", KEY, [(*row, target) for row in rows])
+            update(self.database, TimerRow, chosen, queue=target, in_trash=int(is_trash(target)))
+        return len(rows)
+
+
+def _selection(queues: Collection[str] | None, without: Collection[str]) -> list[Any]:
+    """Return the conditions for the timers that may fire."""
+    if queues is not None:
+        return [TimerRow.queue.in_(sorted(set(queues) - set(without)))]
+    return [_IS_ACTIVE, *([TimerRow.queue.not_in(sorted(without))] if without else [])]
+
+
+def _listed(timer: Timer) -> Message:
+    return structs.replace(timer.message, delayed_until=timer.due_at)

@@ -1,0 +1,105 @@
+"""Records the end of calls whose messages expired, were purged, or lost their consumer.
+
+Such a message may return: by `undo`, by a retry, or with its socket. So these records (`IS_UNRUN`) keep no
+worker from running the call, and its outcome replaces them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from msgspec import structs
+
+from flowctl.model.calls.calls import Answer, Call
+from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.ids import CallId
+from flowctl.model.networks.flow import Plug
+from flowctl.planning.unrun_calls import UnrunCall, outcome
+from flowctl.state.calls.call_leases import leased
+from flowctl.state.calls.canvas import Canvases
+from flowctl.state.calls.joins import Joins
+from flowctl.state.calls.outbox import put
+from flowctl.state.db.bulk_sql import look_up
+from flowctl.state.db.database import reading, writing
+from flowctl.state.db.rows import load, select
+from flowctl.state.db.traffic_tables import CallRow
+from flowctl.state.networks import network_links
+
+_RECORDED = "SELECT id FROM call WHERE id = {0}"
+_FIRED = "SELECT call_id FROM firing WHERE call_id = {0} AND position = 0"
+
+
+class Consequences(NamedTuple):
+    """What is to be sent after the commit."""
+
+    outgoing: list[Outgoing]
+    """These are in the outbox."""
+    answers: list[tuple[Message, Answer]]
+
+
+class UnrunCalls(Canvases, Joins):
+    """Ends of calls that no worker records."""
+
+    @reading
+    def plugs_from(self, network: str) -> list[Plug]:
+        """Return the plugs of other networks that begin in this one, as its workers use them."""
+        return network_links.from_network(self.database, network)
+
+    @writing
+    def end_unrun(self, calls: Sequence[UnrunCall]) -> Consequences:
+        """Record these ends, except those of calls that have ended or run: their messages are duplicates."""
+        by_id = {unrun.message.id: unrun for unrun in calls}
+        ended, earlier = self._sort(by_id)
+        joined = {id_ for (id_,) in look_up(self.database, _FIRED, [(id_,) for id_ in ended])}
+        now = self.database.clock.now()
+        outcomes = [outcome(by_id[id_], now, has_joined=id_ in joined) for id_ in ended]
+        batch = [finished for finished, _ in outcomes]
+        # Only the reason changes: what follows from the end was sent with the earlier one.
+        renewed = [_alone(outcome(by_id[id_], now, has_joined=False)[0]) for id_ in earlier]
+        follow = self._conclude([*batch, *renewed], ())
+        outgoing = [
+            sent
+            for finished in batch
+            for sent in (*finished.outgoing, *follow.get(finished.call.id, ()))
+        ]
+        arrivals = [arrival for _, arrival in outcomes if arrival]
+        inputs = self.arrive(arrivals) if arrivals else {}
+        # A worker runs a complete gather when it receives the last value.
+        last = [
+            Outgoing(
+                queue=by_id[CallId(arrival.call.parent)].destination.queue,
+                message=arrival.slot.message,
+            )
+            for arrival in arrivals
+            if inputs[arrival.call.id]
+        ]
+        put(self.database, [(sent.message.parent, sent) for sent in last])
+        answers = [(by_id[finished.call.id].message, _answer(finished)) for finished in batch]
+        return Consequences([*outgoing, *last], [*answers, *follow.answers])
+
+    def _sort(self, calls: dict[CallId, UnrunCall]) -> tuple[list[CallId], list[CallId]]:
+        """Return the calls that end now, and those that were cancelled without a worker for another reason."""
+        # Nearly all have no record, and peewee is slow with long lists.
+        known = {id_ for (id_,) in look_up(self.database, _RECORDED, [(id_,) for id_ in calls])}
+        chosen = CallRow.id.in_(sorted(known))
+        records = load(self.database, Call, CallRow, chosen, order=(CallRow.id,), locked=True)
+        is_leased = CallRow.id.in_(leased(self.database))
+        running = {id_ for (id_,) in select(self.database, [CallRow.id], chosen, is_leased)}
+        ended = [id_ for id_, unrun in calls.items() if id_ not in known and unrun.is_awaited]
+        ended += [
+            record.id
+            for record in records
+            if record.id not in running and calls[record.id].ends(record)
+        ]
+        return ended, [record.id for record in records if calls[record.id].corrects(record)]
+
+
+def _alone(finished: Finished) -> Finished:
+    return structs.replace(finished, outgoing=(), pointer="")
+
+
+def _answer(finished: Finished) -> Answer:
+    call = finished.call
+    return Answer(id=call.id, socket=call.socket, status=call.status, failure=call.failure)

@@ -1,0 +1,1 @@
+"""Tables, transactions and SQL that are the same for both databases."""

@@ -1,0 +1,83 @@
+"""Hand-written SQL for many rows in few statements, used by the hot path.
+
+One statement with 64 rows costs a fraction of 64 statements, and building it with peewee would cost
+more than executing it. Each driver passes the rows in its fastest way.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any, TypeVar
+
+from flowctl.state.db.database import Database, representable
+
+_ROWS = 1000
+"""Rows in one statement: with 23 columns, more would exceed the limit of parameters."""
+
+Row = tuple[Any, ...]
+T = TypeVar("T")
+_PORTION = 500
+
+
+def insert_new(database: Database, table: str, columns: Sequence[str], rows: Sequence[Row]) -> None:
+    """Insert rows; rows with an existing key are skipped."""
+    insert_rows(database, table, columns, rows, "ON CONFLICT DO NOTHING")
+
+
+def insert_rows(
+    database: Database, table: str, columns: Sequence[str], rows: Sequence[Row], rule: str = ""
+) -> None:
+    """Insert rows under a conflict rule; without one, an existing key is an error."""
+    for chunk in chunks(rows, _ROWS):
+        with representable():
+            database.driver.insert(database.cursor(), table, columns, chunk, rule)
+
+
+def upsert(
+    database: Database, table: str, columns: Sequence[str], rows: Sequence[Row], rule: str
+) -> set[str]:
+    """Insert rows of different ids under a conflict rule and return the ids that were written."""
+    written: set[str] = set()
+    for chunk in chunks(rows, _ROWS):
+        with representable():
+            written.update(database.driver.upsert(database.cursor(), table, columns, chunk, rule))
+    return written
+
+
+def delete_keys(database: Database, table: str, column: str, keys: Sequence[str]) -> None:
+    """Delete the rows whose column is one of the keys."""
+    for chunk in chunks(keys, _ROWS):
+        marks = ",".join([database.driver.parameter] * len(chunk))
+        database.execute(f"DELETE FROM {table} WHERE {column} IN ({marks})", chunk)
+
+
+def delete_rows(
+    database: Database, table: str, columns: Sequence[str], keys: Sequence[Row]
+) -> None:
+    """Delete the rows whose columns are one of the keys."""
+    for chunk in chunks(keys, _ROWS):
+        with representable():
+            database.driver.delete(database.cursor(), table, columns, chunk)
+
+
+def look_up(database: Database, query: str, looks: Sequence[Row]) -> list[Row]:
+    """Run a query for each element of `looks`, whose values it refers to as `{0}`, `{1}` ...
+
+    The rows have no order. All elements have values of the same types.
+    """
+    if not looks:
+        return []
+    with representable():
+        return list(database.driver.look_up(database.cursor(), query, looks))
+
+
+def non_empty(database: Database, tables: Sequence[str]) -> list[str]:
+    """Return those of the tables that contain rows."""
+    looks = ", ".join(f"EXISTS (SELECT 1 FROM {table})" for table in tables)
+    answers = database.execute(f"SELECT {looks}").fetchone()
+    return [table for table, answer in zip(tables, answers, strict=True) if answer]
+
+
+def chunks(values: Sequence[T], size: int = _PORTION) -> Iterator[Sequence[T]]:
+    """Yield the values in chunks that fit into one statement."""
+    return (values[start : start + size] for start in range(0, len(values), size))

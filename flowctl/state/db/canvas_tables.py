@@ -1,0 +1,52 @@
+"""Tables of running canvases."""
+
+from __future__ import annotations
+
+from peewee import BigIntegerField, BooleanField, CompositeKey, TextField
+
+from flowctl.model.calls.canvas import Canvas
+from flowctl.model.calls.messages import Failure
+from flowctl.state.db.fields import BytesColumn, JsonColumn
+from flowctl.state.db.tables import Table
+
+
+class CanvasRow(Table):
+    """Canvases: the tree, and whether a branch has failed finally."""
+
+    id = TextField(primary_key=True)
+    failed = BooleanField()
+    canvas = JsonColumn(Canvas)
+
+
+class CanvasNodeRow(Table):
+    """Started patterns, and how many values of their lists have arrived."""
+
+    canvas = TextField()
+    path = TextField()
+    total = BigIntegerField()
+    arrived = BigIntegerField()
+
+    class Meta:
+        primary_key = CompositeKey("canvas", "path")
+
+
+class CanvasSlotRow(Table):
+    """Values of lists."""
+
+    id = TextField(primary_key=True)
+    canvas = TextField()
+    path = TextField()
+    position = BigIntegerField()
+    body = BytesColumn()
+
+
+class CanvasFailureRow(Table):
+    """Branches that failed finally."""
+
+    canvas = TextField()
+    path = TextField()
+    call_id = TextField()
+    failure = JsonColumn(Failure)
+
+    class Meta:
+        primary_key = CompositeKey("canvas", "path")

@@ -1,0 +1,66 @@
+"""Notifications about changes of the desired state, which replace frequent polling.
+
+They contain no data and may be lost, with the connection or behind a transaction pooler. So
+listeners also poll, at long intervals while `hears` is true.
+"""
+
+from __future__ import annotations
+
+import select
+import socket
+import threading
+from collections.abc import Callable
+from contextlib import closing
+
+from flowctl.state.db.drivers import Channel, Driver
+
+RETRY_DELAY = 2.0
+"""Seconds between attempts to listen."""
+
+
+class ChangeListener(threading.Thread):
+    """Calls `act` in this thread soon after each change of the desired state."""
+
+    def __init__(self, driver: Driver, act: Callable[[], None]) -> None:
+        super().__init__(name="listener", daemon=True)
+        self.hears = False
+        """Whether the connection for notifications is open, and not through a pooler."""
+        self._driver = driver
+        self._act = act
+        self._open, self._end = socket.socketpair()
+
+    def run(self) -> None:
+        """Listen until `close`, reconnecting when needed."""
+        with self._open:
+            over = False
+            while not over:
+                try:
+                    with closing(self._driver.listen()) as channel:
+                        over = self._attend(channel)
+                except (self._driver.errors, OSError):
+                    self.hears = False
+                    over = self._pause()
+
+    def _pause(self) -> bool:
+        """Wait before another attempt; return whether `close` was called."""
+        poll = select.poll()
+        poll.register(self._open, select.POLLIN)
+        return bool(poll.poll(1000 * RETRY_DELAY))
+
+    def _attend(self, channel: Channel) -> bool:
+        self.hears, end = channel.is_reliable, self._open.fileno()
+        poll = select.poll()
+        poll.register(channel, select.POLLIN)
+        poll.register(end, select.POLLIN)
+        while True:
+            # First for changes before this connection.
+            self._act()
+            if end in dict(poll.poll()):
+                return True
+            channel.take()
+
+    def close(self) -> None:
+        """Stop listening."""
+        self.hears = False
+        self._end.close()
+        self.join(5.0)

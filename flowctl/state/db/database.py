@@ -1,0 +1,386 @@
+"""Units of work: transactions that are repeated as a whole, with automatic reconnects.
+
+A unit is a method of a repository under `reading`, `snapshot`, `writing` ...: it may run more than
+once, so it must have no effects outside of the database. Units called by a unit join its
+transaction.
+
+If the answer to a COMMIT is lost, its result is unknown. Then the server is asked for the state of
+the transaction before the unit is repeated, so that a compare-and-set never conflicts with itself.
+"""
+
+from __future__ import annotations
+
+import random
+import threading
+import weakref
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import cache, partial, wraps
+from itertools import count
+from typing import Any, Concatenate, ParamSpec, TypeVar
+
+from flowctl.clock import TOLERANCE, Clock, ClusterClock, SystemClock, time_left
+from flowctl.errors import FlowError, InvalidInput, OutcomeUnknown, SchemaMismatch, StateUnavailable
+from flowctl.forking import PATIENCE as FORK_PATIENCE
+from flowctl.forking import ProcessBound, notice
+from flowctl.state.db.account_payloads import PayloadsHidden, with_visible_parts
+from flowctl.state.db.drivers import PATIENCE, Driver, Kind, Mode
+
+T = TypeVar("T")
+P = ParamSpec("P")
+R = TypeVar("R", bound="Repository")
+CLOCK_INTERVAL = 10.0
+"""Seconds after which the next unit of work reads the server's clock again."""
+SCHEMA_VERSION = (
+    "SELECT MAX(version) FROM schema_version"
+    " WHERE EXISTS (SELECT 1 FROM schema_version WHERE name = '0001_ground.sql')"
+)
+"""Finds no version in the table of another application."""
+
+
+class _Session:
+    """A connection and its present unit of work."""
+
+    def __init__(self, driver: Driver) -> None:
+        self.lock = threading.RLock()
+        self.connection: Any = None
+        self.working = False
+        self._driver = driver
+
+    def connect(self) -> None:
+        """Open or check the connection."""
+        if self.connection is not None and not self._driver.is_usable(self.connection):
+            self.hang_up()
+        if self.connection is None:
+            self.connection = self._driver.connect()
+
+    def hang_up(self) -> None:
+        """Close the connection in any state."""
+        connection, self.connection = self.connection, None
+        if connection is not None:
+            self._driver.hang_up(connection)
+
+    def leave(self) -> None:
+        """Drop the connection inherited from a parent process."""
+        connection, self.connection = self.connection, None
+        if connection is not None:
+            is_busy = self.working or not self.lock.acquire(blocking=False)
+            self._driver.leave(connection, is_busy=is_busy)
+
+    def __del__(self) -> None:
+        self.hang_up()
+
+
+class _Unknown(Exception):
+    """The connection failed during COMMIT; the transaction may have taken effect."""
+
+    def __init__(self, transaction: str, value: Any) -> None:
+        super().__init__(transaction)
+        self.transaction = transaction
+        self.value = value
+
+
+@cache
+def _statements(_dialect: str) -> dict[tuple[Any, ...], str]:
+    """Return the cache of SQL by the shape of the statement; all databases of a dialect share it."""
+    return {}
+
+
+class Database(ProcessBound):
+    """Runs units of work."""
+
+    def __init__(self, driver: Driver, clock: Clock, wanted: Callable[[], int]) -> None:
+        super().__init__()
+        self.driver = driver
+        self.clock = clock
+        self._wanted = wanted
+        self._timer = SystemClock()
+        self._pause = threading.Event()
+        self._clock_due = 0.0
+        self._hides_payloads = False
+        self.lost_at: float | None = None
+        """The monotonic time since which the server is unreachable; None while it answers."""
+        self._begin()
+        self.compiler = driver.compiler(self.execute)
+        self.statements = _statements(driver.name)
+
+    @property
+    def unlimited(self) -> Database:
+        """This database with the objects of all networks, for checks that a limited user cannot avoid."""
+        return self  # `ScopedDatabase` returns the database that it limits
+
+    def run(self, work: Callable[[], T], mode: Mode) -> T:
+        """Run a unit of work.
+
+        Raises:
+            StateUnavailable: the database did not answer within `PATIENCE`; nothing took effect.
+        OutcomeUnknown: it may have taken effect.
+            SchemaMismatch: it lacks tables.
+        """
+        session = self._session()
+        deadline = self._timer.monotonic() + time_left(PATIENCE)
+        if not session.lock.acquire(timeout=time_left(4 * PATIENCE)):
+            raise StateUnavailable(f"{self.driver.place}: the connection is busy")
+        try:
+            return work() if session.working else self._persist(session, work, mode, deadline)
+        finally:
+            session.lock.release()
+
+    def execute(self, sql: str, params: Sequence[Any] | None = None) -> Any:
+        """Execute a statement in the present unit of work and return its cursor."""
+        cursor = self.cursor()
+        if self._hides_payloads:
+            sql = with_visible_parts(sql)
+        with representable():
+            cursor.execute(sql, tuple(params) if params else ())
+        return cursor
+
+    def cursor(self) -> Any:
+        """Return a new cursor on the connection of the present unit of work."""
+        return self._session().connection.cursor()
+
+    def rows(self, query: Any) -> list[tuple[Any, ...]]:
+        """Execute a peewee query and return its rows as tuples of values."""
+        return list(query.tuples().execute(self.compiler))
+
+    def change(self, query: Any) -> int:
+        """Execute a peewee UPDATE, DELETE or INSERT and return how many rows it touched."""
+        return int(self.execute(*self.write(query)).rowcount)
+
+    def write(self, query: Any) -> tuple[str, list[Any]]:
+        """Return the SQL of a peewee query, and its values."""
+        sql, values = self.compiler.get_sql_context().sql(query).query()
+        return sql, list(values)
+
+    def moment(self) -> Any:
+        """Return the present time of the database, as a value or SQL expression for a column."""
+        if not self.driver.now:
+            return self.clock.now()
+        from peewee import SQL
+
+        return SQL(self.driver.now)
+
+    def close(self) -> None:
+        """Close all connections; a later unit of work opens new ones."""
+        notice()
+        for session in (*self._sessions, self._shared):
+            with session.lock:
+                session.hang_up()
+
+    def _session(self) -> _Session:
+        notice()
+        if self.driver.shared:
+            return self._shared
+        session: _Session | None = getattr(self._local, "session", None)
+        if session is None:
+            session = self._local.session = _Session(self.driver)
+            with self._guard:
+                self._sessions.add(session)
+        return session
+
+    def before_fork(self) -> None:
+        """Close connections to files, and let no thread open one."""
+        if self.driver.shared:
+            return
+        self._guard.acquire()
+        for session in self._sessions:
+            if session.lock.acquire(timeout=FORK_PATIENCE):
+                self._paused.append(session)
+                if not session.working:  # else this thread forks during its own unit of work
+                    session.hang_up()
+
+    def after_fork(self) -> None:
+        """Let all threads continue; each opens a connection again."""
+        while self._paused:
+            self._paused.pop().lock.release()
+        if not self.driver.shared:
+            self._guard.release()
+
+    def in_child(self) -> None:
+        """Drop the connections inherited from the parent."""
+        for session in (*self._sessions, self._shared):
+            session.leave()
+        self._begin()
+
+    def _begin(self) -> None:
+        self._paused: list[_Session] = []
+        """Threads that wait for the end of a fork."""
+        self._guard = threading.Lock()
+        self._local = threading.local()
+        self._sessions: weakref.WeakSet[_Session] = weakref.WeakSet()
+        self._shared = _Session(self.driver)
+
+    def _persist(self, session: _Session, work: Callable[[], T], mode: Mode, deadline: float) -> T:
+        for attempt in count(1):
+            try:
+                value = self._once(session, work, mode)
+            except _Unknown as lost:
+                if self._took_effect(session, lost.transaction):
+                    return lost.value  # type: ignore[no-any-return]
+            except self.driver.errors as error:
+                self._recover(session, error, deadline)
+            else:
+                self.lost_at = None
+                return value
+            self._wait(attempt)
+        raise AssertionError
+
+    def _once(self, session: _Session, work: Callable[[], T], mode: Mode) -> T:
+        session.connect()
+        session.working = True
+        try:
+            with self.driver.at_work():
+                if self.driver.now and self._timer.monotonic() >= self._clock_due:
+                    self._read_clock()
+                return work() if mode is Mode.READ else self._transact(session, work, mode)
+        finally:
+            session.working = False
+
+    def _read_clock(self) -> None:
+        asked = self._timer.monotonic()
+        if isinstance(self.clock, ClusterClock):
+            server = self.execute(f"SELECT {self.driver.now}").fetchone()[0] / 1e6
+            if self._timer.monotonic() - asked > TOLERANCE / 2:
+                return  # too old to compare with
+            self.clock.follow(server)
+        self._clock_due = asked + CLOCK_INTERVAL
+
+    def _transact(self, session: _Session, work: Callable[[], T], mode: Mode) -> T:
+        cursor = session.connection.cursor()
+        transaction = self.driver.begin(cursor, mode)
+        try:
+            return self._committed(session, cursor, transaction, work)
+        finally:
+            self.driver.end(cursor)
+
+    def _committed(
+        self, session: _Session, cursor: Any, transaction: str, work: Callable[[], T]
+    ) -> T:
+        try:
+            value = work()
+        except BaseException:
+            self._roll_back(session, cursor)
+            raise
+        try:
+            cursor.execute("COMMIT")
+        except self.driver.errors as error:
+            if transaction and self.driver.understand(error).kind is Kind.LOST:
+                raise _Unknown(transaction, value) from error
+            self._roll_back(session, cursor)
+            raise
+        return value
+
+    def _roll_back(self, session: _Session, cursor: Any) -> None:
+        try:
+            cursor.execute("ROLLBACK")
+        except self.driver.errors:
+            session.hang_up()
+
+    def _recover(self, session: _Session, error: Exception, deadline: float) -> None:
+        """Prepare another attempt, or raise the error for the caller."""
+        trouble = self.driver.understand(error)
+        if trouble.kind is Kind.SCHEMA:
+            raise self._mismatch(session) or trouble.error from error
+        if isinstance(trouble.error, PayloadsHidden) and not self._hides_payloads:
+            self._hides_payloads = True
+            return
+        is_lost = trouble.kind is Kind.LOST
+        self.lost_at = (self.lost_at or self._timer.monotonic()) if is_lost else None
+        if is_lost:
+            session.hang_up()
+        if trouble.kind is Kind.FINAL or self._timer.monotonic() >= deadline:
+            raise trouble.error from error
+
+    def _mismatch(self, session: _Session) -> SchemaMismatch | None:
+        """Return the reason for a missing table or column, if the schema version shows it."""
+        found = 0
+        with suppress(self.driver.errors, AttributeError):
+            cursor = session.connection.cursor()
+            cursor.execute(SCHEMA_VERSION)
+            found = cursor.fetchone()[0] or 0
+        wanted = self._wanted()
+        return None if found == wanted else SchemaMismatch(found, wanted)
+
+    def _took_effect(self, session: _Session, transaction: str) -> bool:
+        try:
+            found = self._fate(session, transaction)
+        except FlowError as error:
+            raise self._unknown(f": {error.message}") from error
+        if found is None:
+            raise self._unknown()
+        return found
+
+    def _unknown(self, why: str = "") -> OutcomeUnknown:
+        return OutcomeUnknown(
+            f"unknown whether the change took effect{why or f' in {self.driver.place}'}",
+            remedy="check the result before repeating it",
+        )
+
+    def _fate(self, session: _Session, transaction: str) -> bool | None:
+        """Query the state of a transaction until the database answers; None if it never does."""
+        deadline = self._timer.monotonic() + time_left(PATIENCE)
+        session.hang_up()
+        for attempt in count(1):
+            try:
+                session.connect()
+                with self.driver.at_work():
+                    fate = self.driver.fate(session.connection.cursor(), transaction)
+            except self.driver.errors as error:
+                self._recover(session, error, deadline)
+                fate = None
+            if fate is not None or self._timer.monotonic() >= deadline:
+                return fate
+            self._wait(attempt)
+        raise AssertionError
+
+    def _wait(self, attempt: int) -> None:
+        longest = min(0.5, 0.02 * 2 ** min(attempt, 6))
+        self._pause.wait(random.uniform(longest / 4, longest))
+
+
+class representable:  # noqa: N801 - used like a function, as `contextlib.suppress`
+    """Converts errors about unstorable numbers or texts to invalid input."""
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
+        if isinstance(error, (ValueError, OverflowError)):
+            raise InvalidInput(f"the database cannot store this value: {error}") from error
+
+
+class Repository:
+    """Base class of repositories."""
+
+    def __init__(self, database: Database) -> None:
+        self.database = database
+
+
+class _Unit:
+    """A decorator that runs a method of a repository as one unit of work."""
+
+    def __init__(self, mode: Mode) -> None:
+        self._mode = mode
+
+    def __call__(self, method: Callable[Concatenate[R, P], T]) -> Callable[Concatenate[R, P], T]:
+        mode = self._mode
+
+        @wraps(method)
+        def execute(repository: R, /, *args: P.args, **options: P.kwargs) -> T:
+            return repository.database.run(partial(method, repository, *args, **options), mode)
+
+        return execute
+
+
+reading = _Unit(Mode.READ)
+"""Single read statements."""
+single_statement = _Unit(Mode.READ)
+"""One durable autocommit statement, which may be repeated."""
+snapshot = _Unit(Mode.SNAPSHOT)
+"""Reads of one consistent snapshot."""
+writing = _Unit(Mode.WRITE)
+"""One durable transaction, repeated only if it had no effect."""
+idempotent_writing = _Unit(Mode.HOT)
+"""One durable transaction of an idempotent method, which may take effect twice."""
+telemetry_writing = _Unit(Mode.LOSSY)
+"""One transaction that a power cut may undo: for telemetry only."""

@@ -1,0 +1,129 @@
+"""Limits what a store reads to some networks, for users who have rights in these only.
+
+In each SELECT, common table expressions take the place of the tables, so no query can forget the
+condition. Statements that write or lock rows are not changed: before a change, services check the right
+to make it (`Control.may_write`).
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping, Sequence
+from functools import lru_cache
+from typing import Any
+
+from flowctl.state.db.database import Database
+
+Condition = Callable[[str, str], str]
+"""Returns the condition for the visible rows from the list of networks in SQL and the prefix of tables."""
+
+
+def _equals(column: str) -> Condition:
+    return lambda networks, _schema: f"{column} IN ({networks})"
+
+
+def _begins(column: str, separator: str) -> Condition:
+    """Select by a name that begins with the network."""
+
+    def condition(networks: str, _schema: str) -> str:
+        starts = (f"{name[:-1]}{separator}'" for name in networks.split(", "))
+        tests = (f"substr({column}, 1, {len(start) - 2}) = {start}" for start in starts)
+        return f"({' OR '.join(tests)})"
+
+    return condition
+
+
+def _of_call(column: str) -> Condition:
+    return lambda networks, schema: (
+        f'EXISTS (SELECT 1 FROM {schema}"call" AS owner WHERE owner.id = {column}'
+        f" AND owner.network IN ({networks}))"
+    )
+
+
+def _sample(networks: str, schema: str) -> str:
+    processor, queue = (_begins("object", sign)(networks, schema) for sign in "/.")
+    workers = f'SELECT name FROM {schema}"worker" WHERE network IN ({networks})'
+    return (
+        f"(kind = 'processor' AND {processor} OR kind = 'queue' AND {queue}"
+        f" OR kind = 'worker' AND object IN ({workers}) OR kind = 'agent')"
+    )
+
+
+def _with_hosts(networks: str, _schema: str) -> str:
+    """Select the rows of the networks, and those about hosts and schedulers, which serve all of them."""
+    return f"(network IN ({networks}) OR network = '' AND kind IN ('agent', 'node', 'scheduler'))"
+
+
+def _nothing(_networks: str, _schema: str) -> str:
+    return "1 = 0"
+
+
+CONDITIONS: Mapping[str, Condition] = {
+    "network": _equals("name"),
+    **dict.fromkeys(
+        (
+            "agent_spec", "call", "deployment", "journal", "object_lock", "plug",
+            "processor", "secret", "socket", "task", "worker",
+        ),
+        _equals("network"),
+    ),
+    **dict.fromkeys(("slot", "gathering", "firing", "fire"), _begins("socket", ".")),
+    **dict.fromkeys(("outbox", "claim", "timer"), _begins("queue", ".")),
+    **dict.fromkeys(("alert", "event"), _with_hosts),
+    "trash": _begins("origin", "."),
+    "result": _of_call("call_id"),
+    "sample": _sample,
+    "token": _nothing,
+    "account": _nothing,
+}  # fmt: skip
+"""The condition for the visible rows of each table."""
+SHARED = frozenset(
+    {
+        "agent", "ask", "cancel", "canvas", "canvas_failure", "canvas_node", "canvas_slot", "counter",
+        "dropped", "lease", "library", "node", "retention", "rulebook", "secret_key", "told",
+    }
+)  # fmt: skip
+"""Tables that belong to no network, or are read only by the IDs of visible rows."""
+_WORD = re.compile(r"\w+")
+
+
+@lru_cache(4000)
+def limited(sql: str, networks: tuple[str, ...], schema: str = "") -> str:
+    """Return a SELECT that reads only rows of these networks; `schema` precedes the names of tables.
+
+    >>> limited('SELECT name FROM "plug"', ("shop", "mail"))
+    'WITH "plug" AS (SELECT * FROM "plug" WHERE network IN (\\'shop\\', \\'mail\\')) SELECT name FROM "plug"'
+    """
+    named = ", ".join("'{}'".format(name.replace("'", "''")) for name in networks)
+    words = set(_WORD.findall(sql))
+    tables = ", ".join(
+        f'"{table}" AS (SELECT * FROM {schema}"{table}" WHERE {condition(named, schema)})'
+        for table, condition in CONDITIONS.items()
+        if table in words
+    )
+    return f"WITH {tables} {sql}" if tables else sql
+
+
+class ScopedDatabase:
+    """A database whose queries find only objects of some networks; it shares the connections of another."""
+
+    def __init__(self, database: Database, networks: Sequence[str]) -> None:
+        self._database, self._networks = database, tuple(networks)
+        # Inside of its own definition, SQLite reads an unqualified name as that of the expression.
+        self._schema = "main." if database.driver.name == "SQLite" else ""
+        self.compiler = database.driver.compiler(self.execute)
+
+    def __getattr__(self, name: str) -> Any:
+        """Return everything else of the shared database."""
+        return getattr(self._database, name)
+
+    def execute(self, sql: str, params: Sequence[Any] | None = None) -> Any:
+        """Execute a statement in the present unit of work and return its cursor."""
+        lock = self._database.driver.lock
+        if sql.startswith("SELECT") and not (lock and sql.endswith(lock)):
+            sql = limited(sql, self._networks, self._schema)
+        return self._database.execute(sql, params)
+
+    def rows(self, query: Any) -> list[tuple[Any, ...]]:
+        """Execute a peewee query and return its rows as tuples of values."""
+        return list(query.tuples().execute(self.compiler))

@@ -1,0 +1,298 @@
+"""Helpers for repositories: read, find, write, and record events.
+
+Each function runs in the present unit of work.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from datetime import datetime
+from functools import partial
+from typing import Any, TypeVar, cast
+
+from msgspec import Struct
+from peewee import SQL, BigIntegerField, Node, TextField, fn
+
+from flowctl.errors import Conflict, InvalidInput, NotFound
+from flowctl.model.calls.calls import Event
+from flowctl.model.ids import new_id
+from flowctl.model.networks.naming import nearest
+from flowctl.state.db.bulk_sql import insert_new, insert_rows
+from flowctl.state.db.database import Database
+from flowctl.state.db.drivers import Rows
+from flowctl.state.db.fields import TextColumn, clean, micros, moment
+from flowctl.state.db.sql_cache import written
+from flowctl.state.db.tables import CounterRow, NetworkRow, Table, columns, table_name
+from flowctl.state.db.traffic_tables import LeaseRow
+
+S = TypeVar("S", bound=Struct)
+
+READ_ALL_FROM = 500
+"""Number of names from which reading all rows is cheaper than single queries."""
+_UNCONVERTED = frozenset({TextField, TextColumn, BigIntegerField})
+"""Kinds of columns whose values both drivers return with the right type."""
+
+
+def load(
+    database: Database,
+    struct: type[S],
+    table: Any,
+    *where: Any,
+    order: Any = None,
+    limit: int | None = None,
+    locked: bool = False,
+) -> list[S]:
+    """Return the rows that match all of `where` as values, sorted by name by default."""
+    # Fields without a column are filled by the caller.
+    names = tuple(name for name in struct.__struct_fields__ if name in table._meta.fields)  # noqa: SLF001
+    places = order or (table.name,)
+    fields = columns(table, names)
+    rows = select(database, fields, *where, order=places, limit=limit, locked=locked)
+    return [struct(**dict(zip(names, row, strict=True))) for row in rows]
+
+
+def select(
+    database: Database,
+    fields: Sequence[Any],
+    *where: Any,
+    order: Sequence[Any] = (),
+    limit: int | None = None,
+    locked: bool = False,
+) -> list[tuple[Any, ...]]:
+    """Return columns of the rows of a table that match all conditions.
+
+    `locked` rows cannot be changed by others until the transaction ends.
+    """
+    table, locks = fields[0].model, locked and bool(database.driver.lock)
+
+    def build() -> Any:
+        query = table.select(*fields).order_by(*order).limit(limit)
+        query = query.for_update() if locks else query
+        return query.where(*where) if where else query
+
+    kind = ("select", table, *[field.name for field in fields], len(order), locks)
+    parts = [*where, *order, *([] if limit is None else [limit])]
+    rows = database.execute(*written(database, kind, parts, build)).fetchall()
+    if not rows:
+        return []
+    converted = [
+        values if type(field) in _UNCONVERTED else map(field.python_value, values)
+        for field, values in zip(fields, zip(*rows, strict=True), strict=True)
+    ]
+    return list(zip(*converted, strict=True))
+
+
+def count(database: Database, table: Any, *where: Any) -> int:
+    """Return the number of rows of a table that match all conditions."""
+
+    def build() -> Any:
+        return table.select(fn.COUNT(SQL("*"))).where(*where)
+
+    return int(database.execute(*written(database, ("count", table), where, build)).fetchone()[0])
+
+
+def within(table: Any, **values: str) -> list[Any]:
+    """Return equality conditions for these columns; empty values match all."""
+    return [getattr(table, name) == value for name, value in values.items() if value]
+
+
+def exactly(table: Any, **values: str) -> list[Any]:
+    """Return equality conditions for these columns, including empty values: for writes."""
+    return [getattr(table, name) == value for name, value in values.items()]
+
+
+def find(
+    database: Database, struct: type[S], table: Any, kind: str, name: str, network: str = ""
+) -> S:
+    """Return the one object of that name; `network/name` names the network as well.
+
+    Raises:
+        NotFound: there is none.
+        InvalidInput: several networks have one.
+    """
+    if "/" in name and hasattr(table, "network"):
+        network, _, name = name.partition("/")
+    # Danger: an empty name matches any object, so a single existing object would be found
+    if not name:
+        raise NotFound(kind, name)
+    found = load(database, struct, table, *within(table, name=name, network=network))
+    if not found:
+        raise NotFound(kind, name, near=_nearest(database, table, name, network))
+    if len(found) > 1:
+        places = ", ".join(sorted(cast("Any", item).network for item in found))
+        raise InvalidInput(
+            f'{kind} "{name}" is in several networks: {places}', remedy=f"use NETWORK/{name}"
+        )
+    return found[0]
+
+
+def _nearest(database: Database, table: Any, name: str, network: str) -> str:
+    query = table.select(table.name).where(*within(table, network=network) or [table.name != ""])
+    known = [row[0] for row in database.rows(query.distinct().limit(10_000))]
+    return nearest(name, known)
+
+
+def server_time(database: Database) -> datetime:
+    """Return the time of the database server, which is comparable across hosts."""
+    if not database.driver.now:
+        return database.clock.now()
+    return moment(database.execute(f"SELECT {database.driver.now}").fetchone()[0])
+
+
+def insert(database: Database, table: type[Table], rows: Iterable[dict[str, Any]]) -> None:
+    """Insert rows, which may contain expressions."""
+    for row in rows:
+        names, values = _assigned(table, row)
+        kind = ("insert", table, *names)
+        database.execute(*written(database, kind, values, partial(table.insert, **row)))
+
+
+def insert_many(database: Database, table: Any, rows: Iterable[dict[str, Any]]) -> None:
+    """Insert rows of plain values with the same columns, many in one statement.
+
+    The SQL is written by hand: generating it with peewee takes four times as long as executing it.
+    """
+    rows = list(rows)
+    if not rows:
+        return
+    fields = [getattr(table, name) for name in rows[0]]
+    names = [field.column_name for field in fields]
+    columns = [(name, field.db_value) for name, field in zip(rows[0], fields, strict=True)]
+    plain = [tuple(convert(row[name]) for name, convert in columns) for row in rows]
+    insert_rows(database, table_name(table), names, plain)
+
+
+def update(database: Database, table: Any, where: Iterable[Any], **values: Any) -> int:
+    """Write these columns of the rows that match all conditions."""
+    where = list(where)
+    names, parts = _assigned(table, values)
+    kind = ("update", table, *names)
+    found = written(database, kind, parts + where, lambda: table.update(**values).where(*where))
+    return int(database.execute(*found).rowcount)
+
+
+def _assigned(table: Any, values: dict[str, Any]) -> tuple[list[str], list[Any]]:
+    """Return the names of columns and their new values in the order in which peewee writes them."""
+    fields = [getattr(table, name) for name in values]
+    fields.sort(key=lambda field: field.get_sort_key(None))
+    news = [values[field.name] for field in fields]
+    return [field.name for field in fields], [
+        new if isinstance(new, Node) else field.to_value(new)
+        for field, new in zip(fields, news, strict=True)
+    ]
+
+
+def delete(database: Database, table: Any, *where: Any) -> int:
+    """Delete the rows that match all conditions and return their number."""
+    found = written(database, ("delete", table), where, lambda: table.delete().where(*where))
+    return int(database.execute(*found).rowcount)
+
+
+EXPIRE_CHUNK = 5_000
+"""Rows deleted in one transaction, so that others do not wait long."""
+
+
+def expire(database: Database, table: Any, before: datetime, *also: Any) -> tuple[int, bool]:
+    """Delete about `EXPIRE_CHUNK` of the older rows; return their number, and whether none is left.
+
+    Only rows that match `also` are deleted.
+    """
+    rest = table.select(table.at).where(table.at < before, *also).order_by(table.at)
+    cut = database.rows(rest.limit(1).offset(EXPIRE_CHUNK))
+    where = table.at <= cut[0][0] if cut else table.at < before
+    gone: int = delete(database, table, where, *also)
+    return gone, not cut
+
+
+def identity(database: Database) -> dict[str, Any]:
+    """Return initial values of the columns that every record has beside its name."""
+    now = database.clock.now()
+    return {"id": new_id(), "receipt": new_id(), "created_at": now, "updated_at": now}
+
+
+def write_stamp(database: Database) -> dict[str, Any]:
+    """Return the columns that every change by a user updates: receipt and time."""
+    return {"receipt": new_id(), "updated_at": database.clock.now()}
+
+
+def record(
+    database: Database, kind: str, name: str, action: str, note: str = "", network: str = ""
+) -> None:
+    """Write an event in the present transaction."""
+    now = database.clock.now()
+    event = Event(id=0, at=now, kind=kind, object=name, action=action, note=note, network=network)
+    write_events(database, [event])
+
+
+def record_status(
+    database: Database, kind: str, objects: Iterable[Any], new: str, reason: str = ""
+) -> None:
+    """Write an event for each of these objects whose present status is another than `new`."""
+    write_events(database, status_events(database, kind, objects, new, reason))
+
+
+def status_events(
+    database: Database, kind: str, objects: Iterable[Any], new: str, reason: str = ""
+) -> list[Event]:
+    """Return the events that `record_status` writes."""
+    now, why = database.clock.now(), f": {reason}" if reason else ""
+    return [
+        Event(
+            id=0, at=now, kind=kind, object=item.name, action="status",
+            note=f"{item.status} -> {new}{why}", network=getattr(item, "network", ""),
+        )
+        for item in objects
+        if item.status != new
+    ]  # fmt: skip
+
+
+def write_events(database: Database, events: Iterable[Event]) -> None:
+    """Insert events; their ids are assigned by the table."""
+    insert_new(database, "event", *event_rows(events))
+
+
+def event_rows(events: Iterable[Event]) -> Rows:
+    """Return the rows of events."""
+    rows = [
+        (micros(e.at), e.kind, clean(e.object), e.action, clean(e.note), e.network, e.run_id)
+        for e in events
+    ]
+    return Rows(("at", "kind", "object", "action", "note", "network", "run_id"), rows)
+
+
+def lock_desired_state(database: Database) -> None:
+    """Lock the desired state against other transactions until this one ends."""
+    if database.driver.lock:
+        database.execute(
+            f"SELECT value FROM counter WHERE name = 'revision' {database.driver.lock}"
+        )
+
+
+def bump_revision(database: Database, network: str = "") -> None:
+    """Increment the revision of the desired state, and that of the network if given.
+
+    It locks the counter, so call it (or `lock_desired_state`) before anything else is locked.
+    """
+    update(database, CounterRow, [CounterRow.name == "revision"], value=CounterRow.value + 1)
+    database.driver.notify(database.cursor())
+    if network:
+        update(
+            database,
+            NetworkRow,
+            [NetworkRow.name == network],
+            revision=NetworkRow.revision + 1,
+            **write_stamp(database),
+        )
+
+
+def check_term(database: Database, term: int | None) -> None:
+    """Ensure that the leader of `term` leads until this transaction ends.
+
+    Raises:
+        Conflict: another term has begun.
+    """
+    if term is None:
+        return
+    rows = select(database, [LeaseRow.term], LeaseRow.name == "leader", locked=True)
+    if (found := next(iter(rows), (0,))[0]) != term:
+        raise Conflict(f"term {term} of the leader is over, now it is {found}")

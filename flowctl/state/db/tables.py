@@ -1,0 +1,290 @@
+"""The tables as peewee models.
+
+Columns have the names of the fields they store, so a row becomes a value by name. The models are
+not bound to a database: each query runs on the store that received it. Keys, references and indexes
+are declared only in migrations/. A table is defined after those that it refers to.
+"""
+
+from __future__ import annotations
+
+import re
+
+from peewee import (
+    BigIntegerField,
+    BooleanField,
+    CompositeKey,
+    DoubleField,
+    Field,
+    Model,
+    TextField,
+)
+
+from flowctl.model.cluster.access import Right, Role
+from flowctl.model.cluster.fleet import Resources
+from flowctl.model.networks.comments import Comment
+from flowctl.model.networks.flow import (
+    AgentSpec,
+    Argument,
+    NetworkSpec,
+    PlugSpec,
+    ProcessorSpec,
+    SocketSpec,
+)
+from flowctl.model.states import (
+    AgentStatus,
+    DeploymentStatus,
+    Desired,
+    ProcessorStatus,
+    WorkerStatus,
+)
+from flowctl.state.db.fields import EnumColumn, JsonColumn, TextColumn, TimeColumn
+
+
+def _name_of(table: type[Model]) -> str:
+    return re.sub(r"\B(?=[A-Z])", "_", table.__name__.removesuffix("Row")).lower()
+
+
+class Table(Model):
+    """Base class of all tables; `AgentSpecRow` is the table `agent_spec`."""
+
+    class Meta:
+        table_function = _name_of
+        primary_key = False  # or peewee would copy an implicit one for each table
+
+
+class CounterRow(Table):
+    """Counters."""
+
+    name = TextField(primary_key=True)
+    value = BigIntegerField()
+
+
+class TokenRow(Table):
+    """Tokens of the HTTP API."""
+
+    name = TextField(primary_key=True)
+    digest = TextField()
+    role = EnumColumn(Role)
+    networks = JsonColumn(tuple[str, ...])
+    created_by = TextColumn()
+    created_at = TimeColumn()
+    expires_at = TimeColumn(null=True)
+
+
+class AccountRow(Table):
+    """Accounts at the database server and the broker."""
+
+    name = TextField(primary_key=True)
+    role = EnumColumn(Role)
+    networks = JsonColumn(tuple[str, ...])
+    granted = JsonColumn(tuple[Right, ...])
+    revoked = JsonColumn(tuple[Right, ...])
+    hides_payloads = BooleanField()
+    created_by = TextColumn()
+    created_at = TimeColumn()
+
+
+class SecretKeyRow(Table):
+    """Public keys with which secrets are encrypted."""
+
+    id = TextField(primary_key=True)
+    public_key = TextField()
+    created_at = TimeColumn()
+
+
+def _record_columns() -> tuple[TextField, TextField, TextField, TimeColumn, TimeColumn]:
+    """Return the columns of every recorded object; peewee would copy inherited ones slowly at each start."""
+    return TextField(), TextField(), TextField(), TimeColumn(), TimeColumn()
+
+
+class NetworkRow(Table):
+    """Networks."""
+
+    id, name, receipt, created_at, updated_at = _record_columns()
+    revision = BigIntegerField()
+    strategy = TextField()
+    recipe = TextColumn()
+    description = TextColumn()
+    comments = JsonColumn(tuple[Comment, ...])
+
+
+class AgentSpecRow(Table):
+    """Agents declared in recipes."""
+
+    network = TextField()
+    name = TextField()
+    spec = JsonColumn(AgentSpec)
+
+    class Meta:
+        primary_key = CompositeKey("network", "name")
+
+
+class SecretRow(Table):
+    """Secrets of functions, encrypted."""
+
+    network = TextField()
+    name = TextField()
+    key_id = TextField()
+    encrypted = TextField()
+    version = BigIntegerField()
+    updated_by = TextColumn()
+    updated_at = TimeColumn()
+
+    class Meta:
+        primary_key = CompositeKey("network", "name")
+
+
+class ObjectLockRow(Table):
+    """Networks and processors that only one person may change."""
+
+    network = TextField()
+    kind = TextField()
+    name = TextField()
+    reason = TextColumn()
+    locked_by = TextColumn()
+    locked_at = TimeColumn()
+
+    class Meta:
+        primary_key = CompositeKey("network", "kind", "name")
+
+
+class LibraryRow(Table):
+    """Versions of library entries."""
+
+    name = TextField()
+    version = BigIntegerField()
+    description = TextColumn()
+    recipe = JsonColumn(NetworkSpec)
+    created_by = TextColumn()
+    created_at = TimeColumn()
+
+    class Meta:
+        primary_key = CompositeKey("name", "version")
+
+
+class ProcessorRow(Table):
+    """Processors; `spec` contains no sockets, which have separate rows."""
+
+    id, name, receipt, created_at, updated_at = _record_columns()
+    network = TextField()
+    spec = JsonColumn(ProcessorSpec)
+    generation = BigIntegerField()
+    restarts = BigIntegerField()
+    requested_status = EnumColumn(Desired)
+    status = EnumColumn(ProcessorStatus)
+    error = TextColumn()
+    deployed_cpus = BigIntegerField()
+    running_cpus = BigIntegerField()
+    closed = BooleanField()
+
+
+class TaskRow(Table):
+    """Functions found in the modules of processors."""
+
+    network = TextField()
+    processor = TextField()
+    name = TextField()
+    module = TextField()
+    arguments = JsonColumn(tuple[Argument, ...])
+    source = TextColumn()
+    code = TextColumn()
+
+    class Meta:
+        primary_key = CompositeKey("network", "processor", "name")
+
+
+class SocketRow(Table):
+    """Sockets."""
+
+    id, name, receipt, created_at, updated_at = _record_columns()
+    network = TextField()
+    processor = TextField()
+    task = TextField()
+    spec = JsonColumn(SocketSpec)
+    queue = TextField()
+    timed_at = TimeColumn()
+
+
+class PlugRow(Table):
+    """Plugs."""
+
+    id, name, receipt, created_at, updated_at = _record_columns()
+    network = TextField()
+    source = TextField()
+    target = TextField()
+    spec = JsonColumn(PlugSpec)
+    queue = TextField()
+
+
+class NodeRow(Table):
+    """Hosts."""
+
+    id, name, receipt, created_at, updated_at = _record_columns()
+    hostname = TextField()
+    boot_id = TextField()
+    resources = JsonColumn(Resources)
+
+
+class AgentRow(Table):
+    """Agents."""
+
+    id, name, receipt, created_at, updated_at = _record_columns()
+    node = TextField()
+    cpus = BigIntegerField()
+    labels = JsonColumn(dict[str, str])
+    resources = JsonColumn(Resources)
+    heartbeat_at = TimeColumn()
+    sentence = TextColumn()
+    port = BigIntegerField()
+    pid = BigIntegerField()
+    version = TextField()
+    requested_status = EnumColumn(Desired)
+    status = EnumColumn(AgentStatus)
+
+
+class DeploymentRow(Table):
+    """Deployments."""
+
+    id, name, receipt, created_at, updated_at = _record_columns()
+    network = TextField()
+    processor = TextField()
+    agent = TextField()
+    cpus = BigIntegerField()
+    requested_status = EnumColumn(Desired)
+    status = EnumColumn(DeploymentStatus)
+    reason = TextColumn()
+    pinned = BooleanField()
+    failed_version = BigIntegerField(default=-1)
+
+
+class WorkerRow(Table):
+    """Worker processes."""
+
+    id, name, receipt, created_at, updated_at = _record_columns()
+    network = TextField()
+    deployment = TextField()
+    agent = TextField()
+    processor = TextField()
+    pid = BigIntegerField()
+    executors = BigIntegerField()
+    busy = BigIntegerField()
+    restarts = BigIntegerField()
+    cpu_percent = DoubleField()
+    memory = BigIntegerField()
+    commit = TextField()
+    reason = TextColumn()
+    heartbeat_at = TimeColumn()
+    status = EnumColumn(WorkerStatus)
+    doomed = BigIntegerField(default=0)
+    generation = BigIntegerField(default=-1)
+    requested_restarts = BigIntegerField(default=-1)
+
+
+def table_name(table: type[Table]) -> str:
+    """Return the name of a table in the database."""
+    return str(table._meta.table_name)  # noqa: SLF001
+
+
+def columns(table: type[Table], names: tuple[str, ...]) -> list[Field]:
+    """Return the columns with these names, in this order."""
+    return [getattr(table, name) for name in names]

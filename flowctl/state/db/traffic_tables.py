@@ -1,0 +1,295 @@
+"""Tables of calls, events, schedules, the lease and other operational data."""
+
+from __future__ import annotations
+
+from peewee import BigIntegerField, BooleanField, CompositeKey, DoubleField, TextField
+
+from flowctl.model.calls.messages import Failure, Message, Outgoing
+from flowctl.model.cluster.journal import Difference, Shift
+from flowctl.model.states import CallStatus
+from flowctl.state.db.fields import BytesColumn, EnumColumn, JsonColumn, TextColumn, TimeColumn
+from flowctl.state.db.tables import Table
+
+_UNRUN = "({0}worker = '' AND {0}started_at IS NULL AND {0}status IN ('failed', 'cancelled'))"
+IS_UNRUN, CALL_IS_UNRUN = _UNRUN.format(""), _UNRUN.format("call.")
+"""The SQL condition that a call ended without a worker; if its message returns, it runs."""
+
+
+class CallRow(Table):
+    """Calls; `error` is the first line of the failure, for searches."""
+
+    seq = BigIntegerField()
+    id = TextField()
+    run_id = TextField()
+    parent = TextField()
+    network = TextField()
+    processor = TextField()
+    socket = TextField()
+    plug = TextField()
+    argument = TextField()
+    status = EnumColumn(CallStatus)
+    attempt = BigIntegerField()
+    worker = TextField()
+    agent = TextField()
+    at = TimeColumn()
+    sent_at = TimeColumn(null=True)
+    received_at = TimeColumn(null=True)
+    started_at = TimeColumn(null=True)
+    finished_at = TimeColumn(null=True)
+    duration = DoubleField(null=True)
+    outputs = BigIntegerField()
+    failure = JsonColumn(Failure, null=True)
+    error = TextColumn()
+    output = TextColumn()
+    size = BigIntegerField()
+    replays = TextField()
+    input = TextField()
+    input_type = TextField()
+
+    class Meta:
+        primary_key = False
+
+
+class ResultRow(Table):
+    """Results of calls."""
+
+    call_id = TextField(primary_key=True)
+    content_type = TextField()
+    body = BytesColumn()
+
+
+class OutboxRow(Table):
+    """Committed messages that are not known to be sent."""
+
+    message_id = TextField()
+    attempt = BigIntegerField()
+    owner = TextField()
+    queue = TextField()
+    created_at = TimeColumn()
+    outgoing = JsonColumn(Outgoing)
+
+    class Meta:
+        primary_key = CompositeKey("message_id", "attempt", "queue")
+
+
+class TimerRow(Table):
+    """Messages that wait for a delay or a retry; `run_id` and `canvas` are for cancellations."""
+
+    message_id = TextField()
+    attempt = BigIntegerField()
+    queue = TextField()
+    due_at = TimeColumn()
+    place = BigIntegerField()
+    in_trash = BigIntegerField()
+    run_id = TextField()
+    canvas = TextField()
+    message = JsonColumn(Message)
+
+    class Meta:
+        primary_key = CompositeKey("message_id", "attempt", "queue")
+
+
+class ClaimRow(Table):
+    """Long calls that are held by a claim."""
+
+    call_id = TextField(primary_key=True)
+    queue = TextField()
+    message = JsonColumn(Message)
+    worker = TextField()
+    expires_at = TimeColumn()
+
+
+class CancelRow(Table):
+    """Running calls to cancel, as clients of earlier releases record them."""
+
+    call_id = TextField(primary_key=True)
+    at = TimeColumn()
+
+
+class DroppedRow(Table):
+    """Cancelled calls, runs and canvases, in the order in which workers read them."""
+
+    seq = BigIntegerField()
+    id = TextField()
+    at = TimeColumn()
+
+    class Meta:
+        primary_key = False
+
+
+class SlotRow(Table):
+    """Values that wait in joins."""
+
+    seq = BigIntegerField()
+    socket = TextField()
+    key = TextField()
+    argument = TextField()
+    call_id = TextField()
+    message = JsonColumn(Message)
+    content_type = TextField()
+
+    class Meta:
+        primary_key = False
+
+
+class GatheringRow(Table):
+    """Number of values that arrived for each gather."""
+
+    socket = TextField()
+    key = TextField()
+    arrived = BigIntegerField()
+
+    class Meta:
+        primary_key = CompositeKey("socket", "key")
+
+
+class FiringRow(Table):
+    """Input values of calls that joins started."""
+
+    call_id = TextField()
+    position = BigIntegerField()
+    socket = TextField()
+    key = TextField()
+    argument = TextField()
+    message = JsonColumn(Message)
+    content_type = TextField()
+
+    class Meta:
+        primary_key = CompositeKey("call_id", "position")
+
+
+class EventRow(Table):
+    """Events."""
+
+    id = BigIntegerField()
+    at = TimeColumn()
+    kind = TextField()
+    object = TextColumn()
+    action = TextField()
+    note = TextColumn()
+    network = TextField()
+    run_id = TextField()
+
+    class Meta:
+        primary_key = False
+
+
+class LeaseRow(Table):
+    """The leader's lease."""
+
+    name = TextField(primary_key=True)
+    holder = TextField()
+    term = BigIntegerField()
+    expires_at = TimeColumn()
+
+
+class FireRow(Table):
+    """Fired due times."""
+
+    socket = TextField()
+    due_at = TimeColumn()
+    call_id = TextField()
+    sent_at = TimeColumn(null=True)
+    waiting_since = TimeColumn(null=True)
+    backfill = BooleanField()
+
+    class Meta:
+        primary_key = CompositeKey("socket", "due_at")
+
+
+class SampleRow(Table):
+    """Measurements."""
+
+    at = TimeColumn()
+    kind = TextField()
+    object = TextField()
+    metric = TextField()
+    value = DoubleField()
+
+    class Meta:
+        primary_key = False
+
+
+class JournalRow(Table):
+    """Changes by users."""
+
+    id = BigIntegerField()
+    at = TimeColumn()
+    who = TextColumn()
+    face = TextField()
+    command = TextColumn()
+    batch = TextField()
+    action = TextField()
+    network = TextField()
+    objects = JsonColumn(tuple[str, ...])
+    result = TextColumn()
+    differences = JsonColumn(tuple[Difference, ...])
+    shift = JsonColumn(Shift | None)
+    undoes = BigIntegerField()
+    undone_by = BigIntegerField()
+    version = BigIntegerField()
+    comment = TextColumn()
+
+    class Meta:
+        primary_key = False
+
+
+class TrashRow(Table):
+    """Queues of purged messages."""
+
+    queue = TextField(primary_key=True)
+    origin = TextField()
+    at = TimeColumn()
+    who = TextColumn()
+    entry = BigIntegerField()
+
+
+class RetentionRow(Table):
+    """Retention times."""
+
+    kind = TextField(primary_key=True)
+    seconds = DoubleField()
+    who = TextColumn()
+
+
+class AlertRow(Table):
+    """Raised alerts."""
+
+    rule = TextField()
+    kind = TextField()
+    network = TextField()
+    object = TextField()
+    severity = TextField()
+    at = TimeColumn()
+    value = DoubleField()
+    sentence = TextColumn()
+
+    class Meta:
+        primary_key = False
+
+
+class RulebookRow(Table):
+    """Custom alert rules."""
+
+    name = TextField(primary_key=True)
+    body = TextField()
+
+
+class AskRow(Table):
+    """Log requests to the agents."""
+
+    id = TextField(primary_key=True)
+    body = TextField()
+    asker = TextField()
+    expires_at = TimeColumn()
+
+
+class ToldRow(Table):
+    """Answers to log requests."""
+
+    id = BigIntegerField()
+    ask_id = TextField()
+    body = TextField()
+
+    class Meta:
+        primary_key = False

@@ -1,0 +1,1 @@
+"""The observed state: agents, deployments, workers and schedulers."""

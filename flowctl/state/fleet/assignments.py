@@ -1,0 +1,172 @@
+"""Assignments: what a host needs in order to serve its deployments."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from itertools import groupby
+
+from flowctl.model.cluster.fleet import Deployment
+from flowctl.model.cluster.placement import Assignment
+from flowctl.model.networks.flow import Plug, Processor, Socket, SourceKind
+from flowctl.model.networks.gather_paths import gathering
+from flowctl.model.networks.naming import leaves_network, target_place
+from flowctl.model.networks.secret import Secret
+from flowctl.model.states import Desired
+from flowctl.state.db.database import Database
+from flowctl.state.db.rows import load, select
+from flowctl.state.db.tables import (
+    DeploymentRow,
+    PlugRow,
+    ProcessorRow,
+    SecretRow,
+    SocketRow,
+    WorkerRow,
+)
+from flowctl.state.networks import flow_queries, network_links
+
+
+def assignments(database: Database, deployments: Sequence[Deployment]) -> list[Assignment]:
+    """Return the assignment of each of these deployments."""
+    ordered = sorted(deployments, key=lambda deployment: deployment.network)
+    return [
+        assignment
+        for network, group in groupby(ordered, key=lambda deployment: deployment.network)
+        for assignment in _of_network(database, network, list(group))
+    ]
+
+
+def _of_network(
+    database: Database, network: str, deployments: list[Deployment]
+) -> list[Assignment]:
+    names = sorted({deployment.processor for deployment in deployments})
+    processors = flow_queries.processors(
+        database, ProcessorRow.network == network, ProcessorRow.name.in_(names)
+    )
+    sockets = flow_queries.sockets(
+        database, SocketRow.network == network, SocketRow.processor.in_(names)
+    )
+    mine = [socket.name for socket in sockets]
+    near = PlugRow.source.in_(mine) | PlugRow.target.in_(mine)
+    plugs = flow_queries.plugs(database, PlugRow.network == network, near)
+    others = network_links.from_network(database, network)
+    gathered = _gathering(database, network)
+    generators = _generators(database, network, plugs)
+    targets = _targets(database, network, [plug for plug in plugs if plug.spec.source in mine])
+    shares, doomed = _shares(database, network, names), _pids_to_kill(database, network)
+    known = {processor.name: processor for processor in processors}
+    secrets = _secrets(database, network, processors)
+    commits = _running_commits(database, network, processors)
+    made = []
+    for deployment in deployments:
+        own = {socket.name for socket in sockets if socket.processor == deployment.processor}
+        outbound = tuple(plug for plug in (*plugs, *others) if plug.spec.source in own)
+        inbound = tuple(plug for plug in plugs if plug.spec.target in own)
+        gathers = {plug.spec.gather for plug in inbound}
+        ends = {target_place(network, plug.spec) for plug in outbound}
+        made.append(
+            Assignment(
+                deployment=deployment,
+                processor=known[deployment.processor],
+                sockets=tuple(socket for socket in sockets if socket.name in own),
+                inbound=inbound,
+                outbound=outbound,
+                gathering=frozenset(
+                    plug.name for plug in outbound if plug.name in gathered and plug in plugs
+                ),
+                targets=tuple(
+                    socket for socket in targets if (socket.network, socket.name) in ends
+                ),
+                generators={name: id_ for name, id_ in generators.items() if name in gathers},
+                secrets=tuple(
+                    secret
+                    for secret in secrets
+                    if secret.name in known[deployment.processor].spec.secrets()
+                ),
+                workers=max(1, shares[deployment.processor]),
+                doomed=doomed.get(deployment.name, 0),
+                commit=commits.get(deployment.processor, ""),
+            )
+        )
+    return made
+
+
+def _targets(database: Database, network: str, plugs: Sequence[Plug]) -> list[Socket]:
+    """Return the sockets that plugs lead to, also those of other networks."""
+    reached = sorted({plug.spec.target for plug in plugs})
+    found = flow_queries.sockets(
+        database, SocketRow.network == network, SocketRow.name.in_(reached)
+    )
+    others = sorted({plug.queue for plug in plugs if leaves_network(plug.spec)})
+    return found + (flow_queries.sockets(database, SocketRow.queue.in_(others)) if others else [])
+
+
+def _generators(database: Database, network: str, plugs: Sequence[Plug]) -> dict[str, str]:
+    """Return the IDs of the sockets that plugs gather, by name; most networks have none."""
+    names = sorted({plug.spec.gather for plug in plugs} - {""})
+    if not names:
+        return {}
+    where = SocketRow.network == network, SocketRow.name.in_(names)
+    return dict(select(database, [SocketRow.name, SocketRow.id], *where))
+
+
+def _secrets(database: Database, network: str, processors: Sequence[Processor]) -> list[Secret]:
+    """Return the secrets that these processors use; most use none."""
+    names = sorted({name for processor in processors for name in processor.spec.secrets()})
+    if not names:
+        return []
+    return load(
+        database, Secret, SecretRow, SecretRow.network == network, SecretRow.name.in_(names)
+    )
+
+
+def _gathering(database: Database, network: str) -> frozenset[str]:
+    """Return the names of the plugs that lead to a gather; most networks have none."""
+    spec = PlugRow.spec.cast("TEXT")
+    gathers = spec.contains('"gather":"') & ~spec.contains('"gather":""')
+    some = PlugRow.select(PlugRow.name).where(PlugRow.network == network, gathers).limit(1)
+    if not database.rows(some):
+        return frozenset()
+    every = flow_queries.plugs(database, PlugRow.network == network)
+    return gathering([plug.spec for plug in every])
+
+
+def _running_commits(
+    database: Database, network: str, processors: Sequence[Processor]
+) -> dict[str, str]:
+    """Return the commits that workers run of the git sources whose plan could not fix one."""
+    versions = {
+        processor.name: [processor.generation, processor.restarts]
+        for processor in processors
+        if processor.spec.source.kind is SourceKind.GIT and not processor.spec.source.commit
+    }
+    if not versions:
+        return {}
+    fields = (
+        WorkerRow.processor,
+        WorkerRow.commit,
+        WorkerRow.generation,
+        WorkerRow.requested_restarts,
+    )
+    rows = select(database, fields, WorkerRow.network == network, WorkerRow.commit != "")
+    return {
+        name: commit.split()[0] for name, commit, *version in rows if versions.get(name) == version
+    }
+
+
+def _pids_to_kill(database: Database, network: str) -> dict[str, int]:
+    """Return the pids that are to be killed, by deployment."""
+    fields = (WorkerRow.deployment, WorkerRow.doomed)
+    return dict(select(database, fields, WorkerRow.network == network, WorkerRow.doomed > 0))
+
+
+def _shares(database: Database, network: str, processors: list[str]) -> Counter[str]:
+    """Return the number of active deployments of each processor."""
+    rows = select(
+        database,
+        [DeploymentRow.processor],
+        DeploymentRow.network == network,
+        DeploymentRow.processor.in_(processors),
+        DeploymentRow.requested_status != Desired.REMOVED,
+    )
+    return Counter(name for (name,) in rows)

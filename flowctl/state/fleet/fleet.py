@@ -1,0 +1,392 @@
+"""Hosts, agents, deployments and workers."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from msgspec import structs
+from peewee import SQL
+
+from flowctl.errors import Refused
+from flowctl.model.cluster.fleet import Agent, Deployment, Node, Worker
+from flowctl.model.cluster.placement import Assignment, Fleet, PlacementStep
+from flowctl.model.cluster.reports import AgentBeat, WorkerBeat
+from flowctl.model.networks.flow import AgentSpec
+from flowctl.model.networks.reservations import Reservation
+from flowctl.model.states import (
+    ALIVE,
+    AgentStatus,
+    DeploymentStatus,
+    Desired,
+)
+from flowctl.state.calls.call_leases import release_ended
+from flowctl.state.calls.confirmations import forget_process, forget_worker
+from flowctl.state.db.bulk_sql import chunks
+from flowctl.state.db.database import (
+    Database,
+    Repository,
+    reading,
+    snapshot,
+    telemetry_writing,
+    writing,
+)
+from flowctl.state.db.rows import (
+    bump_revision,
+    check_term,
+    delete,
+    exactly,
+    find,
+    identity,
+    insert,
+    load,
+    lock_desired_state,
+    record,
+    record_status,
+    select,
+    status_events,
+    update,
+    within,
+    write_events,
+)
+from flowctl.state.db.tables import (
+    AgentRow,
+    AgentSpecRow,
+    CounterRow,
+    DeploymentRow,
+    NetworkRow,
+    NodeRow,
+    WorkerRow,
+)
+from flowctl.state.fleet.assignments import assignments
+from flowctl.state.fleet.fleet_rows import KnownProcessors, KnownRows
+from flowctl.state.fleet.placement import place, reservations
+from flowctl.state.networks import agent_requests
+from flowctl.state.networks.removal import remove_if_idle
+from flowctl.text.formatting import plural
+
+
+class Fleets(Repository):
+    """Hosts, agents, deployments and workers."""
+
+    def __init__(self, database: Database) -> None:
+        super().__init__(database)
+        self._processors = KnownProcessors()
+        self._deployments = KnownRows(
+            Deployment, DeploymentRow, DeploymentRow.network, DeploymentRow.name
+        )
+        self._workers = KnownRows(Worker, WorkerRow, WorkerRow.name)
+
+    @telemetry_writing
+    def beat(self, beat: AgentBeat) -> Agent:
+        """Record the heartbeat of an agent; create agent and node if missing."""
+        known = load(self.database, Agent, AgentRow, AgentRow.name == beat.name)
+        specs = self._declared(beat.name)
+        self._beat_node(beat)
+        values = {
+            "cpus": _offered(beat.cpus, specs),
+            "labels": _labels(beat.labels, specs),
+            "resources": beat.resources,
+            "heartbeat_at": self.database.moment(),
+            "sentence": beat.sentence,
+            "port": beat.port,
+            "pid": beat.pid,
+            "version": beat.version,
+            "status": agent_requests.reported(beat.status),
+        }
+        if known:
+            update(self.database, AgentRow, [AgentRow.name == beat.name], **values)
+        else:
+            self._register(beat, values, enabled=all(spec.enabled for spec in specs))
+        found = load(self.database, Agent, AgentRow, AgentRow.name == beat.name)[0]
+        record_status(self.database, "agent", known, found.status)
+        return found
+
+    @reading
+    def agents(self) -> list[Agent]:
+        """Return all agents."""
+        return load(self.database, Agent, AgentRow)
+
+    @reading
+    def agent(self, name: str) -> Agent:
+        """Return one agent.
+
+        Raises:
+            NotFound: there is none of that name.
+        """
+        return find(self.database, Agent, AgentRow, "agent", name)
+
+    @reading
+    def nodes(self) -> list[Node]:
+        """Return all nodes."""
+        return load(self.database, Node, NodeRow)
+
+    @writing
+    def request_agent(self, name: str, wanted: Desired) -> Agent:
+        """Write the requested status of an agent.
+
+        Raises:
+            NotFound: there is none of that name.
+        """
+        lock_desired_state(self.database)
+        present = self.agent(name)
+        if present.requested_status is wanted:
+            return present
+        record(self.database, "agent", name, "requested", wanted)
+        agent_requests.request(self.database, name, wanted)
+        bump_revision(self.database)
+        return self.agent(name)
+
+    @writing
+    def mark_agents(self, names: Sequence[str], status: AgentStatus, *, term: int | None) -> None:
+        """Write the status of agents as seen by the leader; deployments of lost agents are lost.
+
+        This may concern a thousand agents at once while the lease is locked, so it uses few
+        statements.
+
+        Raises:
+            Conflict: another term has begun.
+        """
+        check_term(self.database, term)
+        for some in chunks(names):
+            found = load(self.database, Agent, AgentRow, AgentRow.name.in_(some))
+            others = [agent for agent in found if agent.status is not status]
+            marked = [other.name for other in others]
+            update(self.database, AgentRow, [AgentRow.name.in_(marked)], status=status)
+            record_status(self.database, "agent", others, status)
+            if status is AgentStatus.LOST:
+                self._lose(marked)
+
+    @writing
+    def remove_agent(self, name: str) -> None:
+        """Delete an agent, its node, its deployments and their workers.
+
+        Raises:
+            NotFound: there is none of that name.
+            Refused: it is alive and would return with its next heartbeat.
+        """
+        lock_desired_state(self.database)
+        if self.agent(name).status in ALIVE:
+            raise Refused(f'agent "{name}" is alive', remedy="stop it first")
+        delete(self.database, DeploymentRow, DeploymentRow.agent == name)
+        delete(self.database, NodeRow, NodeRow.name == f"{name}.node")
+        bump_revision(self.database)
+        record(self.database, "agent", name, "removed")
+
+    @reading
+    def deployments(
+        self, network: str = "", processor: str = "", agent: str = ""
+    ) -> list[Deployment]:
+        """Return deployments."""
+        where = within(DeploymentRow, network=network, processor=processor, agent=agent)
+        order = (DeploymentRow.network, DeploymentRow.name)
+        return load(self.database, Deployment, DeploymentRow, *where, order=order)
+
+    @reading
+    def deployment(self, name: str, network: str = "") -> Deployment:
+        """Return one deployment.
+
+        Raises:
+            NotFound: there is none of that name.
+            InvalidInput: several networks have one.
+        """
+        return find(self.database, Deployment, DeploymentRow, "deployment", name, network)
+
+    @reading
+    def workers(self, network: str = "", processor: str = "", agent: str = "") -> list[Worker]:
+        """Return workers."""
+        where = within(WorkerRow, network=network, processor=processor, agent=agent)
+        if not where:
+            return self._workers.read(self.database)
+        return load(self.database, Worker, WorkerRow, *where)
+
+    @snapshot
+    def assignments(self, agent: str) -> list[Assignment]:
+        """Return the assignments of a host."""
+        return assignments(self.database, self.deployments(agent=agent))
+
+    @snapshot
+    def assignments_of(self, deployments: Sequence[Deployment]) -> list[Assignment]:
+        """Return the assignments of these deployments, which need not be stored."""
+        return assignments(self.database, deployments)
+
+    @snapshot
+    def assignment(self, deployment_name: str, network: str) -> Assignment | None:
+        """Return the assignment of one deployment; None if it was deleted."""
+        where = within(DeploymentRow, network=network, name=deployment_name)
+        found = load(self.database, Deployment, DeploymentRow, *where)
+        return next(iter(assignments(self.database, found)), None)
+
+    @snapshot
+    def any_assignment(self) -> Assignment | None:
+        """Return the assignment of some deployment, by the statements of `assignment`."""
+        found = select(self.database, [DeploymentRow.name, DeploymentRow.network], limit=1)
+        return self.assignment(*found[0]) if found else None
+
+    @writing
+    def report(
+        self,
+        deployment_name: str,
+        network: str,
+        status: DeploymentStatus,
+        reason: str = "",
+        failed_version: int = -1,
+    ) -> None:
+        """Write the observed status of a deployment; a deleted deployment is ignored."""
+        where = exactly(DeploymentRow, network=network, name=deployment_name)
+        for old in load(self.database, Deployment, DeploymentRow, *where):
+            if (old.status, old.reason, old.failed_version) == (status, reason, failed_version):
+                continue
+            update(
+                self.database,
+                DeploymentRow,
+                where,
+                status=status,
+                reason=reason,
+                failed_version=failed_version,
+            )
+            record_status(self.database, "deployment", [old], status, reason)
+
+    @writing
+    def finish(self, deployment_name: str, network: str) -> bool:
+        """Delete a deployment that is to be removed and has no process left."""
+        lock_desired_state(self.database)
+        where = exactly(DeploymentRow, network=network, name=deployment_name)
+        where.append(DeploymentRow.requested_status == Desired.REMOVED)
+        found = load(self.database, Deployment, DeploymentRow, *where)
+        for deployment in found:
+            delete(self.database, DeploymentRow, *where)
+            record(
+                self.database, "deployment", deployment_name, "removed", deployment.agent, network
+            )
+            remove_if_idle(self.database, network, deployment.processor)
+            bump_revision(self.database)
+        return bool(found)
+
+    @telemetry_writing
+    def beat_worker(self, beat: WorkerBeat) -> None:
+        """Record the heartbeat of a worker; one without a deployment is ignored."""
+        deployment = exactly(WorkerRow, network=beat.network, deployment=beat.deployment)
+        exists = exactly(DeploymentRow, network=beat.network, name=beat.deployment)
+        if not select(self.database, [DeploymentRow.name], *exists):
+            return
+        delete(self.database, WorkerRow, *deployment, WorkerRow.name != beat.name)
+        values = structs.asdict(beat) | {"heartbeat_at": self.database.moment()}
+        old = load(self.database, Worker, WorkerRow, WorkerRow.name == beat.name)
+        if old and old[0].pid != beat.pid:
+            values["doomed"] = 0  # that process has ended
+            forget_process(self.database, beat.name, old[0].pid)
+        if old:
+            update(self.database, WorkerRow, [WorkerRow.name == beat.name], **values)
+        else:
+            insert(self.database, WorkerRow, [identity(self.database) | values])
+        before: Sequence[Worker | WorkerBeat] = old or [structs.replace(beat, status="new")]
+        record_status(self.database, "worker", before, beat.status, beat.reason)
+
+    @writing
+    def kill_worker(self, name: str) -> Worker:
+        """Request that the process of a worker is killed, and return the worker.
+
+        Raises:
+            NotFound: there is no such worker.
+            Refused: it has no process now.
+        """
+        lock_desired_state(self.database)
+        found = find(self.database, Worker, WorkerRow, "worker", name)
+        if not found.pid:
+            raise Refused(f"worker {name} has no process now", remedy="its agent starts one")
+        update(self.database, WorkerRow, [WorkerRow.name == name], doomed=found.pid)
+        bump_revision(self.database)
+        record(self.database, "worker", name, "requested", "kill", found.network)
+        return found
+
+    @telemetry_writing
+    def forget_worker(self, name: str) -> None:
+        """Delete the record of a worker that has ended."""
+        forget_worker(self.database, name)  # its record may have been deleted with its network
+        release_ended(self.database, name)
+        delete(self.database, WorkerRow, WorkerRow.name == name)
+
+    @snapshot
+    def snapshot(self) -> Fleet:
+        """Return a consistent snapshot of the fleet with its desired state."""
+        revision = select(self.database, [CounterRow.value], CounterRow.name == "revision")
+        strategies = select(self.database, [NetworkRow.name, NetworkRow.strategy])
+        return Fleet(
+            revision=revision[0][0],
+            processors=self._processors.read(self.database),
+            agents=tuple(self.agents()),
+            deployments=tuple(self._deployments.read(self.database)),
+            workers=tuple(self.workers()),
+            strategies=dict(strategies),
+        )
+
+    @reading
+    def reservations(self) -> dict[tuple[str, str], Reservation]:
+        """Return what processors reserve, by network and name, for those that reserve anything."""
+        return reservations(self.database)
+
+    @writing
+    def place(
+        self, steps: Sequence[PlacementStep], *, term: int | None
+    ) -> list[tuple[PlacementStep, str]]:
+        """Execute the steps that are still valid and return the others with the reasons.
+
+        Raises:
+            Conflict: another term has begun.
+        """
+        check_term(self.database, term)
+        lock_desired_state(self.database)
+        rejected = place(self.database, steps)
+        if len(rejected) < len(steps):
+            bump_revision(self.database)
+        return rejected
+
+    def _declared(self, agent: str) -> list[AgentSpec]:
+        specs = select(self.database, [AgentSpecRow.spec], AgentSpecRow.name == agent)
+        return [spec for (spec,) in specs]
+
+    def _beat_node(self, beat: AgentBeat) -> None:
+        name = f"{beat.name}.node"
+        values = {
+            "hostname": beat.hostname,
+            "boot_id": beat.boot_id,
+            "resources": beat.resources,
+        }
+        if not update(self.database, NodeRow, [NodeRow.name == name], **values):
+            insert(self.database, NodeRow, [identity(self.database) | values | {"name": name}])
+
+    def _register(self, beat: AgentBeat, values: dict[str, Any], *, enabled: bool) -> None:
+        requested = Desired.RUNNING if enabled else Desired.PAUSED
+        named = {
+            "name": beat.name,
+            "node": f"{beat.name}.node",
+            "requested_status": requested,
+            "status": agent_requests.status_after(beat.status, Desired.RUNNING, requested),
+        }
+        insert(self.database, AgentRow, [identity(self.database) | values | named])
+        record(self.database, "agent", beat.name, "registered", plural(beat.cpus, "slot"))
+
+    def _lose(self, agents: Sequence[str]) -> None:
+        there, lost = DeploymentRow.agent.in_(list(agents)), DeploymentStatus.LOST
+        events = [
+            event
+            for old in load(self.database, Deployment, DeploymentRow, there)
+            for event in status_events(
+                self.database, "deployment", [old], lost, f"agent {old.agent} is lost"
+            )
+        ]
+        reason = SQL("'agent ' || agent || ' is lost'")
+        update(self.database, DeploymentRow, [there], status=lost, reason=reason)
+        write_events(self.database, events)
+
+
+def _offered(cpus: int, specs: Sequence[AgentSpec]) -> int:
+    return min([cpus, *(spec.cpus for spec in specs if spec.cpus)])
+
+
+def _labels(labels: dict[str, str], specs: Sequence[AgentSpec]) -> dict[str, str]:
+    merged = dict(labels)
+    for spec in specs:
+        merged |= spec.labels
+    return merged

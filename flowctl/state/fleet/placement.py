@@ -1,0 +1,233 @@
+"""Validates the planner's steps against the present state, in one transaction.
+
+The planner used a snapshot that may be outdated. Here the revision counter is locked, so the free
+slots, memory and GPUs are exact and no agent is overcommitted, however many planners there are. Rows are read and
+written in bulk: ten thousand steps take about a second.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from flowctl.model.calls.calls import Event
+from flowctl.model.cluster.fleet import Agent, Deployment
+from flowctl.model.cluster.placement import Create, PlacementStep, Resize
+from flowctl.model.networks.reservations import NOTHING, Reservation
+from flowctl.model.states import ALIVE, AgentStatus, DeploymentStatus, Desired
+from flowctl.planning.amounts import Amounts
+from flowctl.state.db.bulk_sql import chunks
+from flowctl.state.db.database import Database
+from flowctl.state.db.rows import (
+    exactly,
+    identity,
+    insert_many,
+    load,
+    select,
+    update,
+    write_events,
+    write_stamp,
+)
+from flowctl.state.db.tables import AgentRow, DeploymentRow, ProcessorRow
+from flowctl.state.networks.removal import retire
+from flowctl.text.formatting import plural, size
+
+Key = tuple[str, str]
+"""Network and name."""
+
+
+class Claim(NamedTuple):
+    """The placement of a deployment."""
+
+    agent: str
+    cpus: int
+    needs: Reservation
+    is_retired: bool
+
+
+class Placement:
+    """Validates steps and collects their changes, without reading or writing."""
+
+    def __init__(
+        self,
+        agents: Mapping[str, Agent],
+        claims: Mapping[Key, Claim],
+        processors: Mapping[Key, Desired],
+        needs: Mapping[Key, Reservation],
+    ) -> None:
+        self._agents = agents
+        self._claims = dict(claims)
+        self._processors = processors
+        self._needs = needs
+        self._left: dict[str, Amounts] = defaultdict(Amounts)
+        self._left |= {name: Amounts.offered_by(agent) for name, agent in agents.items()}
+        for claim in claims.values():
+            self._left[claim.agent].take(claim.needs, claim.cpus)
+        self.created: dict[Key, tuple[Create, Desired]] = {}
+        self.resized: dict[Key, int] = {}
+        self.retired: list[Key] = []
+        self.events: list[tuple[PlacementStep, str, str]] = []
+        """Events in order: the step, the action and a note."""
+
+    def take(self, step: PlacementStep) -> str:
+        """Apply a step, or return why it is invalid."""
+        key = step.network, step.deployment
+        if isinstance(step, Create):
+            return self._create(key, step)
+        present = self._claims.get(key)
+        if present is None or present.is_retired:
+            return "the deployment is gone"
+        if isinstance(step, Resize):
+            return self._resize(key, step, present)
+        self._retire(key, step, present)
+        return ""
+
+    def _create(self, key: Key, step: Create) -> str:
+        wanted = self._processors.get((step.network, step.processor))
+        if wanted is None:
+            return "the processor is gone"
+        if key in self._claims:
+            return "the name is taken"
+        needs = self._needs.get((step.network, step.processor), NOTHING)
+        if refusal := self._check_capacity(step.agent, step.cpus, needs):
+            return refusal
+        self.created[key] = step, wanted
+        self._claims[key] = Claim(step.agent, step.cpus, needs, is_retired=False)
+        self._left[step.agent].take(needs, step.cpus)
+        self.events.append((step, "created", f"on {step.agent}, concurrency {step.cpus}"))
+        return ""
+
+    def _resize(self, key: Key, step: Resize, present: Claim) -> str:
+        growth = step.cpus - present.cpus
+        if step.cpus < 1:
+            return "a deployment needs at least one slot"
+        if growth > 0 and (refusal := self._check_capacity(present.agent, growth, present.needs)):
+            return refusal
+        self.resized[key] = step.cpus
+        self._claims[key] = present._replace(cpus=step.cpus)
+        self._left[present.agent].take(present.needs, growth)
+        self.events.append((step, "resized", f"concurrency {present.cpus} -> {step.cpus}"))
+        return ""
+
+    def _retire(self, key: Key, step: PlacementStep, present: Claim) -> None:
+        agent = self._agents.get(present.agent)
+        if agent is None or agent.status not in ALIVE:
+            self._left[present.agent].take(present.needs, -present.cpus)
+        self.retired.append(key)
+        self._claims[key] = present._replace(is_retired=True)
+        self.events.append((step, "retired", f"from {present.agent}"))
+
+    def _check_capacity(self, name: str, cpus: int, needs: Reservation) -> str:
+        """Return why an agent has no room for so many executors, or an empty text."""
+        agent = self._agents.get(name)
+        if agent is None:
+            return "the agent is gone"
+        if agent.status is not AgentStatus.RUNNING:
+            return f"the agent is {agent.status}"
+        if agent.requested_status is not Desired.RUNNING:
+            return f"the agent is asked to be {agent.requested_status}"
+        return _lack(self._left[name], cpus, needs)
+
+
+def _lack(left: Amounts, cpus: int, needs: Reservation) -> str:
+    """Return what is missing for so many executors, or an empty text."""
+    if not 1 <= cpus <= left.slots:
+        return f"{plural(cpus, 'slot')} requested, {max(0, left.slots)} free"
+    memory, gpus = cpus * needs.memory, cpus * needs.gpu
+    if memory > max(0, left.memory):
+        return f"{size(memory)} requested, {size(max(0, left.memory))} free"
+    if gpus > max(0, left.gpus):
+        return f"{plural(gpus, 'GPU')} requested, {max(0, left.gpus)} free"
+    return ""
+
+
+def place(database: Database, steps: Sequence[PlacementStep]) -> list[tuple[PlacementStep, str]]:
+    """Execute the steps that are still valid and return the others with the reasons."""
+    placement = _read(database, steps)
+    answers = [(step, placement.take(step)) for step in steps]
+    _write(database, placement)
+    return [(step, reason) for step, reason in answers if reason]
+
+
+def _read(database: Database, steps: Sequence[PlacementStep]) -> Placement:
+    """Read the agents of the steps with their deployments, and the named objects."""
+    agents: dict[str, Agent] = {}
+    found: list[Deployment] = []
+    for names in chunks(sorted({step.agent for step in steps})):
+        near = load(database, Agent, AgentRow, AgentRow.name.in_(names))
+        agents |= {agent.name: agent for agent in near}
+        found += load(database, Deployment, DeploymentRow, DeploymentRow.agent.in_(names))
+    for network, names in _by_network((step.network, step.deployment) for step in steps):
+        named = [DeploymentRow.network == network, DeploymentRow.name.in_(names)]
+        found += load(database, Deployment, DeploymentRow, *named)
+    needs = reservations(database)
+    claims = {
+        (deployment.network, deployment.name): Claim(
+            deployment.agent,
+            deployment.cpus,
+            needs.get((deployment.network, deployment.processor), NOTHING),
+            deployment.requested_status is Desired.REMOVED,
+        )
+        for deployment in found
+    }
+    fields = (ProcessorRow.network, ProcessorRow.name, ProcessorRow.requested_status)
+    rows = select(database, fields, ProcessorRow.requested_status != Desired.REMOVED)
+    processors = {(network, name): wanted for network, name, wanted in rows}
+    return Placement(agents, claims, processors, needs)
+
+
+def reservations(database: Database) -> dict[Key, Reservation]:
+    """Return what processors reserve, also removed ones whose deployments are still ending."""
+    fields = (ProcessorRow.network, ProcessorRow.name, ProcessorRow.spec)
+    # Most processors reserve nothing, and decoding ten thousand specs takes long.
+    rows = select(database, fields, ProcessorRow.spec.cast("TEXT").contains('"resources":{"'))
+    return {(network, name): spec.resources for network, name, spec in rows}
+
+
+def _write(database: Database, placement: Placement) -> None:
+    """Write the changes: new deployments first, as they may have been resized or retired since."""
+    rows = [_row(database, step, wanted) for step, wanted in placement.created.values()]
+    insert_many(database, DeploymentRow, rows)
+    sizes: dict[int, list[Key]] = defaultdict(list)
+    for key, cpus in placement.resized.items():
+        sizes[cpus].append(key)
+    for cpus, keys in sizes.items():
+        for network, names in _by_network(keys):
+            where = [*exactly(DeploymentRow, network=network), DeploymentRow.name.in_(names)]
+            update(database, DeploymentRow, where, cpus=cpus, **write_stamp(database))
+    for network, names in _by_network(placement.retired):
+        retire(database, *exactly(DeploymentRow, network=network), DeploymentRow.name.in_(names))
+    now = database.clock.now()
+    events = [
+        Event(
+            id=0, at=now, kind="deployment", object=step.deployment, action=action, note=note,
+            network=step.network,
+        )
+        for step, action, note in placement.events
+    ]  # fmt: skip
+    write_events(database, events)
+
+
+def _row(database: Database, step: Create, wanted: Desired) -> dict[str, Any]:
+    return identity(database) | {
+        "network": step.network,
+        "name": step.deployment,
+        "processor": step.processor,
+        "agent": step.agent,
+        "cpus": step.cpus,
+        "requested_status": wanted,
+        "status": DeploymentStatus.PENDING,
+        "reason": "",
+        "pinned": False,
+    }
+
+
+def _by_network(keys: Iterable[Key]) -> Iterator[tuple[str, Sequence[str]]]:
+    """Yield names by network, in chunks that fit into one statement."""
+    groups: dict[str, list[str]] = defaultdict(list)
+    for network, name in keys:
+        groups[network].append(name)
+    for network, names in groups.items():
+        for chunk in chunks(names):
+            yield network, chunk

@@ -1,0 +1,247 @@
+"""The leader's lease, fired schedules and samples of metrics."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime, timedelta
+from typing import Any
+
+from msgspec import structs
+from peewee import SQL, fn
+
+from flowctl.model.calls.messages import Outgoing
+from flowctl.model.cluster.fleet import Lease
+from flowctl.model.cluster.reports import Fire, Sample
+from flowctl.model.states import CallStatus
+from flowctl.state.calls.outbox import put
+from flowctl.state.db.bulk_sql import insert_rows
+from flowctl.state.db.database import Repository, reading, telemetry_writing, writing
+from flowctl.state.db.fields import micros, moment
+from flowctl.state.db.rows import (
+    bump_revision,
+    check_term,
+    delete,
+    expire,
+    insert_many,
+    load,
+    record,
+    server_time,
+    update,
+    within,
+)
+from flowctl.state.db.traffic_tables import CallRow, FireRow, LeaseRow, SampleRow
+
+KEPT_RUNS = 1000
+"""Due times of each socket that are kept however old they are, so that a backfill knows what has run."""
+_LEADER = LeaseRow.name == "leader"
+_WAITS = FireRow.waiting_since.is_null(is_null=False)
+
+
+class Scheduling(Repository):
+    """Lease of the leader, fired due times and samples."""
+
+    @reading
+    def lease(self) -> Lease | None:
+        """Return the last lease, expired or not; None before the first leader."""
+        return self._lease()
+
+    @writing
+    def acquire(self, holder: str, ttl: float, *, dead: Lease | None = None) -> Lease | None:
+        """Acquire the lease for `ttl` seconds of the database's time, if it is free.
+
+        A lease that is still equal to `dead` counts as expired, whatever the clock says.
+        """
+        present, now = self._lease(locked=True), server_time(self.database)
+        until = now + timedelta(seconds=ttl)
+        if present is None:
+            row = {"name": "leader", "holder": holder, "term": 1, "expires_at": until}
+            self.database.change(LeaseRow.insert(**row).on_conflict_ignore())
+            return self._announce(holder, 1, new=True)
+        if present.holder != holder and present.expires_at > now and present != dead:
+            return None
+        term = present.term + (present.holder != holder)
+        update(self.database, LeaseRow, [_LEADER], holder=holder, term=term, expires_at=until)
+        return self._announce(holder, term, new=term != present.term)
+
+    @writing
+    def renew(self, holder: str, term: int, ttl: float) -> Lease | None:
+        """Renew the lease for `ttl` seconds; None if another term has begun."""
+        until = server_time(self.database) + timedelta(seconds=ttl)
+        where = [_LEADER, LeaseRow.holder == holder, LeaseRow.term == term]
+        if not update(self.database, LeaseRow, where, expires_at=until):
+            return None
+        return Lease(holder=holder, term=term, expires_at=until)
+
+    @writing
+    def yield_(self, holder: str, term: int) -> None:
+        """Release the lease."""
+        where = [_LEADER, LeaseRow.holder == holder, LeaseRow.term == term]
+        if update(self.database, LeaseRow, where, expires_at=server_time(self.database)):
+            record(self.database, "scheduler", holder, "yielded", f"term {term}")
+
+    @writing
+    def fire(self, fires: Sequence[tuple[Fire, Outgoing | None]], *, term: int | None) -> int:
+        """Write the messages of due times into the outbox, once each; return how many were new.
+
+        A due time without a message is only recorded, so that no later leader fires it. One that waits is
+        replaced.
+
+        Raises:
+            Conflict: another term has begun.
+        """
+        check_term(self.database, term)
+        new = [(fire, outgoing) for fire, outgoing in fires if self._first(fire)]
+        put(self.database, [(fire.socket, outgoing) for fire, outgoing in new if outgoing])
+        return len(new)
+
+    @writing
+    def backfill(self, socket: str, due_times: Sequence[datetime]) -> None:
+        """Let the scheduler run due times of a socket, also those that were skipped or cancelled."""
+        bump_revision(self.database)  # wakes the scheduler
+        now = micros(self.database.clock.now())
+        rows = [(socket, micros(due), "", now, True) for due in due_times]
+        names = ("socket", "due_at", "call_id", "waiting_since", "backfill")
+        again = ", ".join(f"{name} = excluded.{name}" for name in names[2:])
+        # The scheduler may have sent a due time since the caller read it.
+        rule = (
+            f"ON CONFLICT (socket, due_at) DO UPDATE SET {again} WHERE fire.call_id = '' OR EXISTS"
+            f" (SELECT 1 FROM call WHERE id = fire.call_id AND status = '{CallStatus.CANCELLED}')"
+        )
+        insert_rows(self.database, "fire", names, rows, rule)
+
+    @reading
+    def covered_times(self, socket: str, start: datetime, end: datetime) -> list[datetime]:
+        """Return the due times in a range that wait, or have a call that was not cancelled; oldest first."""
+        cancelled = CallRow.select(SQL("1")).where(
+            CallRow.id == FireRow.call_id, CallRow.status == CallStatus.CANCELLED
+        )
+        query = FireRow.select(FireRow.due_at).where(
+            FireRow.socket == socket,
+            FireRow.due_at >= start,
+            FireRow.due_at <= end,
+            _WAITS | ((FireRow.call_id != "") & ~fn.EXISTS(cancelled)),
+        )
+        return [due for (due,) in self.database.rows(query.order_by(FireRow.due_at))]
+
+    @reading
+    def waiting_fires(self) -> list[Fire]:
+        """Return the due times of all sockets that are still to be sent, oldest first."""
+        return load(self.database, Fire, FireRow, _WAITS, order=(FireRow.due_at,))
+
+    @reading
+    def last_sent(self, socket: str) -> Fire | None:
+        """Return the due time of a socket whose call was sent last."""
+        # Schedulers of earlier releases record no `sent_at`.
+        order = fn.COALESCE(FireRow.sent_at, FireRow.due_at).desc(), FireRow.due_at.desc()
+        return self._one_fire(order, FireRow.socket == socket, FireRow.call_id != "")
+
+    @reading
+    def fire_of(self, run_id: str) -> Fire | None:
+        """Return the due time at which a schedule started a run."""
+        return self._one_fire((FireRow.due_at,), FireRow.call_id == run_id)
+
+    def _one_fire(self, order: Sequence[Any], *where: Any) -> Fire | None:
+        names = ("socket", "due_at", "call_id", "sent_at")
+        query = FireRow.select(*(getattr(FireRow, name) for name in names)).where(*where)
+        rows = self.database.rows(query.order_by(*order).limit(1))
+        return Fire(**dict(zip(names, rows[0], strict=True))) if rows else None
+
+    @reading
+    def last_fire(self, socket: str, *, called: bool = False) -> datetime | None:
+        """Return the latest handled due time of a socket; with `called` the latest one that ran."""
+        query = FireRow.select(fn.MAX(FireRow.due_at).python_value(_maybe_moment))
+        where = [FireRow.socket == socket, *([FireRow.call_id != ""] if called else [])]
+        last: datetime | None = self.database.rows(query.where(*where))[0][0]
+        return last
+
+    @reading
+    def last_fires(self) -> dict[str, datetime]:
+        """Return the latest handled due time of each socket."""
+        latest = fn.MAX(FireRow.due_at).python_value(_maybe_moment)
+        return dict(
+            self.database.rows(FireRow.select(FireRow.socket, latest).group_by(FireRow.socket))
+        )
+
+    @telemetry_writing
+    def sample(self, samples: Sequence[Sample]) -> None:
+        """Store samples."""
+        insert_many(self.database, SampleRow, map(structs.asdict, samples))
+
+    @reading
+    def samples(
+        self,
+        kind: str,
+        object: str,  # noqa: A002
+        metric: str,
+        since: datetime,
+        until: datetime | None = None,
+    ) -> list[Sample]:
+        """Return samples, oldest first; an empty argument matches all."""
+        where = within(SampleRow, kind=kind, object=object, metric=metric)
+        where += [SampleRow.at >= since, *([SampleRow.at <= until] if until else [])]
+        return load(self.database, Sample, SampleRow, *where, order=(SampleRow.at,))
+
+    def expire(self, before: datetime) -> int:
+        """Delete older samples and due times, except the last `KEPT_RUNS` of each socket; return their number."""
+        gone, is_over = self._expire_fires(before), False
+        while not is_over:
+            count, is_over = self._expire_samples(before)
+            gone += count
+        return gone
+
+    @writing
+    def _expire_fires(self, before: datetime) -> int:
+        is_old = (
+            FireRow.due_at < before,
+            FireRow.sent_at.is_null() | (FireRow.sent_at < before),
+            FireRow.waiting_since.is_null(),
+        )
+        later = FireRow.alias("later")
+        newer = later.select(SQL("1")).where(
+            later.socket == FireRow.socket, later.due_at > FireRow.due_at
+        )
+        gone = delete(self.database, FireRow, *is_old, FireRow.call_id == "", fn.EXISTS(newer))
+        ran = FireRow.select(FireRow.socket).where(FireRow.call_id != "")
+        crowded = ran.group_by(FireRow.socket).having(fn.COUNT(SQL("*")) > KEPT_RUNS)
+        for (socket,) in self.database.rows(crowded):
+            newest = ran.select(FireRow.due_at).where(FireRow.socket == socket)
+            last_kept = newest.order_by(FireRow.due_at.desc()).offset(KEPT_RUNS - 1).limit(1)
+            for (due,) in self.database.rows(last_kept):
+                older = FireRow.socket == socket, FireRow.due_at < due
+                gone += delete(self.database, FireRow, *is_old, *older)
+        return gone
+
+    @writing
+    def _expire_samples(self, before: datetime) -> tuple[int, bool]:
+        return expire(self.database, SampleRow, before)
+
+    def _first(self, fire: Fire) -> bool:
+        row = {name: value for name, value in structs.asdict(fire).items() if name != "missed"}
+        statement = FireRow.insert(**row).on_conflict(
+            conflict_target=[FireRow.socket, FireRow.due_at],
+            preserve=[FireRow.call_id, FireRow.sent_at, FireRow.waiting_since],
+            where=_WAITS,
+        )
+        if not self.database.change(statement):
+            return False
+        if fire.missed:
+            network, _, socket = fire.socket.partition(".")
+            record(self.database, "schedule", socket, "missed", fire.missed, network)
+        return True
+
+    def _lease(self, *, locked: bool = False) -> Lease | None:
+        found = load(self.database, Lease, LeaseRow, _LEADER, locked=locked)
+        return found[0] if found else None
+
+    def _announce(self, holder: str, term: int, *, new: bool) -> Lease | None:
+        """Return the present lease; another process may have written the first one."""
+        lease = self._lease()
+        if lease is None or (lease.holder, lease.term) != (holder, term):
+            return None
+        if new:
+            record(self.database, "scheduler", holder, "leads", f"term {term}")
+        return lease
+
+
+def _maybe_moment(value: Any) -> datetime | None:
+    return None if value is None else moment(value)

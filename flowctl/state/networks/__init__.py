@@ -1,0 +1,1 @@
+"""The desired state: networks and their parts, secrets, locks and the change log."""

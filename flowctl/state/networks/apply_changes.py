@@ -1,0 +1,291 @@
+"""Applies the difference between two recipes, change by change, in one transaction."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any, cast
+
+from msgspec import structs
+
+from flowctl.errors import Conflict
+from flowctl.model.networks.comments import Comment
+from flowctl.model.networks.flow import (
+    AgentSpec,
+    DeploymentSpec,
+    NetworkSpec,
+    PlugSpec,
+    ProcessorSpec,
+    SocketSpec,
+)
+from flowctl.model.networks.naming import plug_queue, socket_queue
+from flowctl.model.states import DeploymentStatus, Desired, ProcessorStatus
+from flowctl.model.synonyms import current_of
+from flowctl.recipe.changes.diff import Change
+from flowctl.state.db.database import Database
+from flowctl.state.db.rows import (
+    delete,
+    exactly,
+    identity,
+    insert,
+    record,
+    select,
+    update,
+    write_stamp,
+)
+from flowctl.state.db.tables import (
+    AgentSpecRow,
+    DeploymentRow,
+    NetworkRow,
+    PlugRow,
+    ProcessorRow,
+    SocketRow,
+)
+from flowctl.state.networks import agent_requests
+from flowctl.state.networks.locks import remove_lock
+from flowctl.state.networks.removal import forget_sockets, retire
+
+_PAST = {"add": "added", "update": "updated", "remove": "removed"}
+
+
+def carry_out(database: Database, network: str, change: Change) -> None:
+    """Apply one change and write its event."""
+    _WRITERS[change.kind](database, network, change)
+    fields = [current_of(change.kind, field) for field in change.fields]
+    note = ", ".join((*fields, *(["code"] if change.edited else [])))
+    record(database, change.kind, change.name, _PAST[change.action], note, network)
+
+
+def _network(database: Database, network: str, change: Change) -> None:
+    spec = cast("NetworkSpec", change.after)
+    if change.action == "add":
+        row = identity(database) | {
+            "name": network,
+            "revision": 0,
+            "strategy": spec.strategy,
+            "recipe": "",
+            "description": spec.description,
+            "comments": (),
+        }
+        insert(database, NetworkRow, [row])
+    else:
+        values = {"strategy": spec.strategy, "description": spec.description}
+        update(database, NetworkRow, [NetworkRow.name == network], **values)
+
+
+def write_comments(database: Database, network: str, comments: Sequence[Comment]) -> set[str]:
+    """Replace the comments of a recipe, and return the paths of those that differ."""
+    where = NetworkRow.name == network
+    rows = select(database, [NetworkRow.comments], where)
+    old, new = _by_path(rows[0][0] if rows else ()), _by_path(comments)
+    paths = {path for path in old.keys() | new.keys() if old.get(path) != new.get(path)}
+    if paths:
+        update(database, NetworkRow, [where], comments=comments)
+    return paths
+
+
+def _by_path(comments: Sequence[Comment]) -> dict[str, list[Comment]]:
+    found: dict[str, list[Comment]] = {}
+    for comment in comments:
+        found.setdefault(comment.path, []).append(comment)
+    return found
+
+
+def _processor(database: Database, network: str, change: Change) -> None:
+    if change.action == "add":
+        _add_processor(database, network, cast("ProcessorSpec", change.after))
+    elif change.action == "update":
+        _update_processor(database, network, change)
+    else:
+        _delete(database, ProcessorRow, network, change.name)
+        remove_lock(database, network, change.name)
+
+
+def _add_processor(database: Database, network: str, spec: ProcessorSpec) -> None:
+    row = identity(database) | {
+        "network": network,
+        "name": spec.name,
+        "spec": structs.replace(spec, sockets=()),
+        "generation": 1,
+        "restarts": 0,
+        "requested_status": _first_request(database, network, spec),
+        "status": ProcessorStatus.READY if spec.enabled else ProcessorStatus.STOPPED,
+        "error": "",
+        "deployed_cpus": 0,
+        "running_cpus": 0,
+        "closed": False,
+    }
+    insert(database, ProcessorRow, [row])
+
+
+def _first_request(database: Database, network: str, spec: ProcessorSpec) -> Desired:
+    """Return the requested status of a new processor; a copy is paused or stopped with its user."""
+    if not spec.enabled:
+        return Desired.STOPPED
+    if spec.original is None:
+        return Desired.RUNNING
+    user = exactly(ProcessorRow, network=network, name=spec.original.user)
+    rows = select(database, [ProcessorRow.requested_status], *user)
+    return Desired(rows[0][0]) if rows else Desired.RUNNING
+
+
+def _update_processor(database: Database, network: str, change: Change) -> None:
+    spec = cast("ProcessorSpec", change.after)
+    values: dict[str, Any] = {"spec": structs.replace(spec, sockets=())}
+    if change.restarts:
+        values["generation"] = ProcessorRow.generation + 1
+    update(
+        database,
+        ProcessorRow,
+        exactly(ProcessorRow, network=network, name=spec.name),
+        **values,
+        **write_stamp(database),
+    )
+    if "enabled" in change.fields:
+        wanted = Desired.RUNNING if spec.enabled else Desired.STOPPED
+        request_processor(database, network, spec.name, wanted)
+
+
+def request_processor(database: Database, network: str, name: str, wanted: Desired) -> None:
+    """Write the requested status of a processor and of all its deployments.
+
+    If it stands for a network, its copies with the same requested status follow.
+    """
+    for copy in _followers(database, network, name):
+        request_processor(database, network, copy, wanted)
+    update(
+        database,
+        ProcessorRow,
+        exactly(ProcessorRow, network=network, name=name),
+        requested_status=wanted,
+        **write_stamp(database),
+    )
+    deployments = exactly(DeploymentRow, network=network, processor=name)
+    if wanted is Desired.REMOVED:
+        retire(database, *deployments)
+    else:
+        kept = [*deployments, DeploymentRow.requested_status != Desired.REMOVED]
+        update(database, DeploymentRow, kept, requested_status=wanted, **write_stamp(database))
+
+
+def _followers(database: Database, network: str, user: str) -> list[str]:
+    """Return the copies that a processor stands for, if their requested status is the same."""
+    fields = (ProcessorRow.name, ProcessorRow.spec, ProcessorRow.requested_status)
+    found = select(database, fields[1:], *exactly(ProcessorRow, network=network, name=user))
+    if not found or not found[0][0].network:
+        return []
+    # The text also occurs in other keys, such as labels.
+    is_likely = ProcessorRow.spec.cast("TEXT").contains(f'"user":"{user}"')
+    return [
+        name
+        for name, spec, status in select(
+            database, fields, *exactly(ProcessorRow, network=network), is_likely
+        )
+        if spec.original and spec.original.user == user and status is found[0][1]
+    ]
+
+
+def _socket(database: Database, network: str, change: Change) -> None:
+    processor = change.name.partition(".")[0]
+    if change.action == "remove":
+        forget_sockets(database, network, [change.name])
+        _delete(database, SocketRow, network, change.name)
+        return
+    spec = cast("SocketSpec", change.after)
+    queue = socket_queue(network, processor, spec.name)
+    values: dict[str, Any] = {
+        "processor": processor,
+        "task": spec.task,
+        "spec": spec,
+        "queue": queue,
+    }
+    before = cast("SocketSpec | None", change.before)
+    if not (before and spec.schedule and spec.schedule.has_times_of(before.schedule)):
+        values["timed_at"] = database.clock.now()
+    _write(database, SocketRow, network, change, values)
+
+
+def _plug(database: Database, network: str, change: Change) -> None:
+    if change.action == "remove":
+        _delete(database, PlugRow, network, change.name)
+        return
+    spec = cast("PlugSpec", change.after)
+    queue = plug_queue(network, spec)
+    own = [end for end in (spec.source, spec.target) if "/" not in end]  # see network_links
+    values = {"source": own[0], "target": own[-1], "spec": spec, "queue": queue}
+    _write(database, PlugRow, network, change, values)
+
+
+def _agent(database: Database, network: str, change: Change) -> None:
+    where = exactly(AgentSpecRow, network=network, name=change.name)
+    delete(database, AgentSpecRow, *where)
+    if change.after is not None:
+        row = {"network": network, "name": change.name, "spec": change.after}
+        insert(database, AgentSpecRow, [row])
+    spec = cast("AgentSpec", change.after)
+    # An agent that is drained or stopped stays so when a recipe begins to list it.
+    if (change.action == "add" and not spec.enabled) or "enabled" in change.fields:
+        wanted = Desired.RUNNING if spec.enabled else Desired.PAUSED
+        agent_requests.request(database, spec.name, wanted)
+
+
+def _deployment(database: Database, network: str, change: Change) -> None:
+    if change.action == "remove":
+        retire(database, *exactly(DeploymentRow, network=network, name=change.name))
+        return
+    spec = cast("DeploymentSpec", change.after)
+    where = exactly(DeploymentRow, network=network, name=spec.name)
+    row = deployment_row(database, network, spec, pinned=True)
+    values: dict[str, Any] = {"agent": spec.agent, "cpus": spec.cpus, "pinned": True}
+    if change.action == "add":  # its removal was requested and is not complete
+        values["requested_status"] = row["requested_status"]
+    if "agent" in change.fields or "processor" in change.fields:
+        delete(database, DeploymentRow, *where)
+    elif update(database, DeploymentRow, where, **values, **write_stamp(database)):
+        return
+    insert(database, DeploymentRow, [row])
+
+
+def deployment_row(
+    database: Database, network: str, spec: DeploymentSpec, *, pinned: bool
+) -> dict[str, Any]:
+    """Return the columns of a new deployment; its requested status is that of its processor."""
+    owner = exactly(ProcessorRow, network=network, name=spec.processor)
+    rows = select(database, [ProcessorRow.requested_status], *owner)
+    if not rows:
+        raise Conflict(f'processor "{spec.processor}" was deleted')
+    return identity(database) | {
+        "network": network,
+        "name": spec.name,
+        "processor": spec.processor,
+        "agent": spec.agent,
+        "cpus": spec.cpus,
+        "requested_status": rows[0][0],
+        "status": DeploymentStatus.PENDING,
+        "reason": "",
+        "pinned": pinned,
+    }
+
+
+def _write(
+    database: Database, table: Any, network: str, change: Change, values: dict[str, Any]
+) -> None:
+    if change.action == "update":
+        where = exactly(table, network=network, name=change.name)
+        update(database, table, where, **values, **write_stamp(database))
+    else:
+        named = {"network": network, "name": change.name}
+        insert(database, table, [identity(database) | named | values])
+
+
+def _delete(database: Database, table: Any, network: str, name: str) -> None:
+    delete(database, table, *exactly(table, network=network, name=name))
+
+
+_WRITERS: dict[str, Callable[[Database, str, Change], None]] = {
+    "network": _network,
+    "processor": _processor,
+    "socket": _socket,
+    "plug": _plug,
+    "agent": _agent,
+    "deployment": _deployment,
+}

@@ -1,0 +1,87 @@
+"""What a change of sockets and plugs does to the calls that wait for them, in the transaction of the change."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import Any
+
+from peewee import SQL, Case, fn
+
+from flowctl.model.calls.messages import REMOVED, Failure
+from flowctl.model.networks.flow import PlugSpec
+from flowctl.model.states import CallStatus
+from flowctl.recipe.changes.diff import Changes
+from flowctl.recipe.changes.renames import with_new_argument
+from flowctl.state.db.bulk_sql import chunks
+from flowctl.state.db.database import Database
+from flowctl.state.db.rows import update
+from flowctl.state.db.tables import PlugRow
+from flowctl.state.db.traffic_tables import IS_UNRUN, CallRow, FiringRow, SlotRow
+from flowctl.state.networks import flow_queries
+
+_UNFINISHED = SQL("status <> 'finished'")
+"""Enables the partial index."""
+_NO_PLUG = Failure(type=REMOVED, message="the plug that gathers it was removed")
+_OPEN: dict[str, Any] = {"finished_at": None, "failure": None, "error": ""}
+
+
+def update_waiting_calls(database: Database, changes: Changes) -> None:
+    """Let values follow their plug, end those that lost it, and reopen calls whose socket or plug is back."""
+    _follow_arguments(database, changes)
+    for change in changes.of("plug"):
+        before, after = (
+            isinstance(spec, PlugSpec) and spec.gather for spec in (change.before, change.after)
+        )
+        if bool(before) != bool(after):
+            _set_gathered(database, changes.network, change.name, is_removed=bool(before))
+    ended = [
+        _UNFINISHED,
+        CallRow.status == CallStatus.CANCELLED,
+        CallRow.network == changes.network,
+    ]
+    ended += [SQL(IS_UNRUN), CallRow.error.startswith(f"{REMOVED}:")]
+    for some in chunks([change.name for change in changes.of("socket", "add")]):
+        where = [*ended, CallRow.plug == "", CallRow.socket.in_(some)]
+        update(database, CallRow, where, status=CallStatus.QUEUED, **_OPEN)
+    for some in chunks([change.name for change in changes.of("plug", "add")]):
+        update(
+            database, CallRow, [*ended, CallRow.plug.in_(some)], status=CallStatus.QUEUED, **_OPEN
+        )
+
+
+def _set_gathered(database: Database, network: str, plug: str, *, is_removed: bool) -> None:
+    """Cancel or reopen the calls whose values a plug has gathered; the values stay, for an undo."""
+    holds_value = CallRow.id.in_(
+        SlotRow.select(SlotRow.call_id).where(SlotRow.key.startswith(f"{plug}:"))
+    )
+    where = [_UNFINISHED, CallRow.network == network, CallRow.plug == plug, holds_value]
+    if not is_removed:
+        is_cancelled = CallRow.status == CallStatus.CANCELLED
+        update(database, CallRow, [*where, is_cancelled], status=CallStatus.WAITING, **_OPEN)
+        return
+    update(
+        database, CallRow, [*where, CallRow.status == CallStatus.WAITING],
+        status=CallStatus.CANCELLED, finished_at=database.clock.now(), failure=_NO_PLUG,
+        error=f"{_NO_PLUG.type}: {_NO_PLUG.message}",
+    )  # fmt: skip
+
+
+def _follow_arguments(database: Database, changes: Changes) -> None:
+    """Rename the waiting values of plugs, and those of failed calls, unless another plug still brings such."""
+    if not (pairs := with_new_argument(changes)):
+        return
+    changed = {change.name for change in changes.of("plug")}
+    plugs = flow_queries.plugs(database, PlugRow.network == changes.network)
+    filled = {(plug.spec.target, plug.spec.argument) for plug in plugs if plug.name not in changed}
+    names: dict[str, list[tuple[str, str]]] = defaultdict(list)
+    for old, new in pairs:
+        if (old.target, old.argument) not in filled:
+            names[f"{changes.network}.{old.target}"].append((old.argument, new.argument))
+    by_plug = fn.EXISTS(
+        CallRow.select(SQL("1")).where(CallRow.id == SlotRow.call_id, CallRow.plug != "")
+    )
+    for socket, renamed in names.items():
+        for table, where in ((SlotRow, [by_plug]), (FiringRow, [])):
+            # In one statement: two arguments may swap their names.
+            query = table.update(argument=Case(table.argument, renamed, table.argument))
+            database.change(query.where(table.socket == socket, *where))

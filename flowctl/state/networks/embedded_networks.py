@@ -1,0 +1,204 @@
+"""Copies of networks that are used as processors of others: made with each change of a recipe, and kept up to date.
+
+A transaction that changes a network also updates its copies, so both always have the same processors and plugs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from functools import cache
+from types import MappingProxyType
+
+from msgspec.structs import replace
+
+from flowctl.errors import NotFound, Refused
+from flowctl.model.cluster.access import Right
+from flowctl.model.cluster.journal import DesiredState
+from flowctl.model.networks.embedding import declared
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec
+from flowctl.model.networks.naming import plug_name
+from flowctl.recipe.changes.diff import Changes, diff, differences, revert, with_edited
+from flowctl.recipe.changes.renames import renames
+from flowctl.state.db.database import Database
+from flowctl.state.db.rows import bump_revision, exactly, record, select, update
+from flowctl.state.db.tables import NetworkRow, ProcessorRow
+from flowctl.state.networks import flow_queries, network_links
+from flowctl.state.networks.apply_changes import carry_out
+from flowctl.state.networks.locks import locks
+
+_SPEC = ProcessorRow.spec.cast("TEXT")
+
+
+def with_copies(database: Database, changes: Changes) -> Changes:
+    """Return changes of a recipe with those that they need in the copies of other networks.
+
+    Raises:
+        Refused: a plug has no open socket to lead to, or the network would contain itself.
+    """
+    specs = (spec for change in changes.of("processor") for spec in (change.before, change.after))
+    is_new_user = any(isinstance(spec, ProcessorSpec) and spec.network for spec in specs)
+    if not is_new_user and not _has_copies(database, changes.network):
+        return changes
+    present = None if changes.new else flow_queries.spec(database, changes.network)
+    before = DesiredState(spec=declared(present), requested={}) if present else None
+    target = revert(before, differences(changes), again=True)
+    if target is None:
+        return changes
+    after = _expanded(database, target.spec, present)
+    edited = {change.name: change.edited for change in changes.changes if change.edited}
+    return with_edited(diff(present, after), after, edited)
+
+
+def _has_copies(database: Database, network: str) -> bool:
+    where = [*exactly(ProcessorRow, network=network), _SPEC.contains('"original":{')]
+    return bool(select(database, [ProcessorRow.name], *where, limit=1))
+
+
+def _expanded(database: Database, spec: NetworkSpec, present: NetworkSpec | None) -> NetworkSpec:
+    """Return a declared network with its copies of others."""
+    from flowctl.recipe.load.embedding import expanded
+    from flowctl.recipe.syntax.diagnostics import Notes  # only now: daemons do not need them
+
+    @cache
+    def find(name: str) -> NetworkSpec | None:
+        try:
+            return flow_queries.spec(database, name)
+        except NotFound:
+            return None
+
+    notes = Notes()
+    found = expanded(spec, find, notes, present=present)
+    for problem in notes.sorted():
+        raise Refused(problem.message, remedy=problem.remedy)
+    return found
+
+
+def update_copies(database: Database, changes: Changes) -> None:
+    """Update the copies of a network that has changed, in all networks that use it.
+
+    The scheduler updates those in networks that the account may not develop, or that others locked. It also
+    follows mere changes of the concurrency, which are frequent and would have to search all networks.
+
+    Raises:
+        Refused: one of them needs a socket that the network no longer has.
+    """
+    if all(change.fields == ("cpus",) for change in changes.changes):
+        return
+    every = database.unlimited
+    for user in _developed(every, users(every, changes.network)):
+        try:
+            renew_copies(every, user, changes)
+        except Refused as error:
+            (name,) = _visible(database, [user])
+            message = f"{name} uses network {changes.network}: {error.message}"
+            raise Refused(message, remedy=f"change {name} first") from error
+
+
+def renew_copies(database: Database, user: str, changes: Changes | None = None) -> None:
+    """Compare the copies in a network with the networks that it uses, and update them.
+
+    `changes` are those of a network that it uses.
+
+    Raises:
+        Refused: it needs a socket that does not exist, or a network that uses it does.
+    """
+    present = flow_queries.spec(database, user)
+    after = _expanded(database, declared(present), present)
+    edited = _edited(after, changes) if changes else {}
+    further = with_edited(diff(present, after), after, edited)
+    if further.is_empty:
+        return
+    for old, new in renames(further, after).items():
+        record(database, "plug", old, "renaming", new, user)  # the scheduler moves their messages
+    for change in further.changes:
+        carry_out(database, user, change)
+    network_links.check_links(database, further)
+    bump_revision(database, user)
+    record(database, "network", user, "updated", "follows the networks that it uses", user)
+    update_copies(database, further)
+
+
+def _edited(spec: NetworkSpec, changes: Changes) -> dict[str, tuple[str, ...]]:
+    """Return the edited code files of copies, whose executors must load them again."""
+    files = {(changes.network, change.name): change.edited for change in changes.changes}
+    return {
+        copy.name: found
+        for copy in spec.processors
+        if copy.original and (found := files.get((copy.original.network, copy.original.name)))
+    }
+
+
+def _developed(database: Database, networks: Sequence[str]) -> list[str]:
+    """Return the networks whose recipes the present account may change, without those that others locked."""
+    if not networks:
+        return []
+    from flowctl.state.accounts.accounts import Accounts  # only now: most changes need no accounts
+
+    account = Accounts(database).current()
+    if account is None:
+        return list(networks)
+    found = [name for name in networks if account.may(Right.DEVELOP, name)]
+    if Right.ADMINISTER in account.rights:  # it ignores locks
+        return found
+    locked = {lock.network for lock in locks(database) if lock.locked_by != account.name}
+    return [name for name in found if name not in locked]
+
+
+def users(database: Database, network: str) -> list[str]:
+    """Return the networks that use one as a processor."""
+    fields = (ProcessorRow.network, ProcessorRow.spec)
+    rows = select(database, fields, _SPEC.contains(f'"network":"{network}"'))
+    return sorted({user for user, spec in rows if spec.network == network})
+
+
+def refuse_used(database: Database, network: str) -> None:
+    """Refuse to delete a network while others use it as a processor.
+
+    Raises:
+        Refused: there is such a network.
+    """
+    if found := _visible(database, users(database.unlimited, network)):
+        raise Refused(
+            f"network {network} cannot be deleted: {found[0]} uses it as a processor",
+            remedy=f"remove it from {found[0]} first",
+        )
+
+
+def _visible(database: Database, users: Sequence[str]) -> list[str]:
+    """Return networks as messages name them, without the names of those that the user may not see."""
+    known = {name for (name,) in select(database, [NetworkRow.name])} if users else set()
+    return [f"network {user}" if user in known else "another network" for user in users]
+
+
+def follow_renaming(
+    database: Database, old: str, new: str, plugs: Mapping[str, str] = MappingProxyType({})
+) -> None:
+    """Replace the beginning of addresses in the declared plugs of processors that stand for networks.
+
+    `old` and `new` are such as `shop/` or `shop/price.`. `plugs` are the new names of plugs of that network.
+    """
+    home = old.partition("/")[0]
+    fields = (ProcessorRow.network, ProcessorRow.name, ProcessorRow.spec)
+    for network, name, spec in select(database, fields, _SPEC.contains('"wiring":[{')):
+        # Within its own network, an address does not contain the network.
+        start = f"{home}/" if network == home else ""
+        ends, names = (old.removeprefix(start), new.removeprefix(start)), plugs if start else {}
+        if not ends[0]:
+            continue
+        wiring = tuple(
+            sorted((_renamed(plug, *ends, names) for plug in spec.wiring), key=plug_name)
+        )
+        if wiring != spec.wiring:
+            where = exactly(ProcessorRow, network=network, name=name)
+            update(database, ProcessorRow, where, spec=replace(spec, wiring=wiring))
+
+
+def _renamed(plug: PlugSpec, old: str, new: str, names: Mapping[str, str]) -> PlugSpec:
+    """Return a declared plug with new ends; its name stays that of the plug that carries the messages."""
+    source, target, gather = (
+        new + end.removeprefix(old) if end.startswith(old) else end
+        for end in (plug.source, plug.target, plug.gather)
+    )
+    name = names.get(plug_name(plug), plug_name(plug))
+    bare = replace(plug, source=source, target=target, gather=gather, name="")
+    return bare if name == plug_name(bare) else replace(bare, name=name)

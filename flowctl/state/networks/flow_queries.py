@@ -1,0 +1,186 @@
+"""Queries for processors with their sockets, and sockets with their tasks."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import Any
+
+from msgspec import Struct, structs
+
+from flowctl.model.networks.comments import Comment
+from flowctl.model.networks.flow import (
+    AgentSpec,
+    DeploymentSpec,
+    Network,
+    NetworkSpec,
+    Plug,
+    Processor,
+    Socket,
+    SocketSpec,
+    Task,
+    Topology,
+)
+from flowctl.model.networks.naming import plug_name
+from flowctl.model.states import Desired
+from flowctl.state.db.database import Database
+from flowctl.state.db.rows import find, load, select, within
+from flowctl.state.db.tables import (
+    AgentSpecRow,
+    DeploymentRow,
+    NetworkRow,
+    PlugRow,
+    ProcessorRow,
+    SocketRow,
+    TaskRow,
+    columns,
+)
+from flowctl.state.networks.locks import locks
+
+_SOCKET = tuple(name for name in Socket.__struct_fields__ if name != "task")
+_Key = tuple[str, str, str]
+
+
+class _Place(Struct, frozen=True):
+    network: str
+    name: str
+
+
+class CommentedNetwork(Network, frozen=True, kw_only=True):
+    """A network with the comments of its recipe."""
+
+    comments: tuple[Comment, ...] = ()
+
+
+def commented_network(database: Database, name: str) -> CommentedNetwork:
+    """Return a network with its comments.
+
+    Raises:
+        NotFound: there is none of that name.
+    """
+    return find(database, CommentedNetwork, NetworkRow, "network", name)
+
+
+def spec(database: Database, name: str) -> NetworkSpec:
+    """Return a network with its copies of others, which `model.embedding.declared` removes.
+
+    Raises:
+        NotFound: there is none of that name.
+    """
+    found = commented_network(database, name)
+    pinned = load(
+        database,
+        DeploymentSpec,
+        DeploymentRow,
+        DeploymentRow.network == name,
+        DeploymentRow.pinned == True,  # noqa: E712
+        DeploymentRow.requested_status != Desired.REMOVED,
+    )
+    inner = plugs(database, PlugRow.network == name)
+    return NetworkSpec(
+        name=found.name,
+        strategy=found.strategy,
+        description=found.description,
+        comments=found.comments,
+        processors=tuple(own.spec for own in processors(database, ProcessorRow.network == name)),
+        plugs=tuple(sorted((plug.spec for plug in inner), key=plug_name)),
+        agents=agents(database, name),
+        deployments=tuple(pinned),
+    )
+
+
+def processors(database: Database, *where: Any) -> list[Processor]:
+    """Return the processors that match all conditions, with their sockets."""
+    order = (ProcessorRow.network, ProcessorRow.name)
+    bare = load(database, Processor, ProcessorRow, *where, order=order)
+    specs = _specs(database, {row.network for row in bare}, {row.name for row in bare})
+    return [_with_sockets(row, specs[row.network, row.name]) for row in bare]
+
+
+def processor(database: Database, name: str, network: str = "") -> Processor:
+    """Return the one processor of that name.
+
+    Raises:
+        NotFound: there is none.
+        InvalidInput: several networks have one.
+    """
+    bare = find(database, Processor, ProcessorRow, "processor", name, network)
+    specs = _specs(database, {bare.network}, {bare.name})
+    return _with_sockets(bare, specs[bare.network, bare.name])
+
+
+def sockets(database: Database, *where: Any) -> list[Socket]:
+    """Return the sockets that match all conditions, with their tasks if known."""
+    names = ("task", *_SOCKET)
+    order = (SocketRow.network, SocketRow.name)
+    rows = select(database, columns(SocketRow, names), *where, order=order)
+    values = [dict(zip(names, row, strict=True)) for row in rows]
+    known = _tasks(database, {value["network"] for value in values})
+    return [_socket(value, known) for value in values]
+
+
+def agents(database: Database, network: str) -> tuple[AgentSpec, ...]:
+    """Return the agents that the recipe of a network declares."""
+    mine, order = AgentSpecRow.network == network, (AgentSpecRow.name,)
+    rows = select(database, [AgentSpecRow.spec], mine, order=order)
+    return tuple(spec for (spec,) in rows)
+
+
+def plugs(database: Database, *where: Any) -> list[Plug]:
+    """Return the plugs that match all conditions."""
+    return load(database, Plug, PlugRow, *where, order=(PlugRow.network, PlugRow.name))
+
+
+def socket(database: Database, name: str, network: str = "") -> Socket:
+    """Return the one socket called `processor.socket`.
+
+    Raises:
+        NotFound: there is none.
+        InvalidInput: several networks have one.
+    """
+    found = find(database, _Place, SocketRow, "socket", name, network)
+    return sockets(database, *within(SocketRow, network=found.network, name=found.name))[0]
+
+
+def _with_sockets(bare: Processor, found: list[SocketSpec]) -> Processor:
+    return structs.replace(bare, spec=structs.replace(bare.spec, sockets=tuple(found)))
+
+
+def with_locks(database: Database, found: Topology) -> Topology:
+    """Return a network whose record and processors contain their locks."""
+    held = {lock.name: lock for lock in locks(database, found.network.name)}
+    whole = held.get("")
+    return structs.replace(
+        found,
+        network=structs.replace(found.network, lock=whole),
+        processors=tuple(
+            structs.replace(processor, lock=held.get(processor.name) or whole)
+            for processor in found.processors
+        ),
+    )
+
+
+def _specs(
+    database: Database, networks: set[str], names: set[str]
+) -> defaultdict[tuple[str, str], list[SocketSpec]]:
+    where = [SocketRow.network.in_(list(networks))]
+    if len(names) == 1:
+        where.append(SocketRow.processor.in_(list(names)))
+    fields = (SocketRow.network, SocketRow.processor, SocketRow.spec)
+    rows = select(database, fields, *where, order=(SocketRow.name,))
+    found: defaultdict[tuple[str, str], list[SocketSpec]] = defaultdict(list)
+    for network, name, spec in rows:
+        found[network, name].append(spec)
+    return found
+
+
+def _tasks(database: Database, networks: set[str]) -> dict[_Key, Task]:
+    names = Task.__struct_fields__
+    fields = (TaskRow.network, *columns(TaskRow, names))
+    rows = select(database, fields, TaskRow.network.in_(list(networks)))
+    tasks = [(network, Task(**dict(zip(names, row, strict=True)))) for network, *row in rows]
+    return {(network, task.processor, task.name): task for network, task in tasks}
+
+
+def _socket(value: dict[str, Any], known: dict[_Key, Task]) -> Socket:
+    task = known.get((value["network"], value["processor"], value.pop("task")))
+    return Socket(**value, task=task)

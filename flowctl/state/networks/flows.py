@@ -1,0 +1,398 @@
+"""The desired state: networks of processors, sockets and plugs, and requests of users."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from msgspec import structs
+
+from flowctl.errors import Conflict, NotFound, Refused
+from flowctl.model.networks.comments import Comment
+from flowctl.model.networks.embedding import declared
+from flowctl.model.networks.flow import (
+    Network,
+    NetworkSpec,
+    Plug,
+    Processor,
+    ProcessorSpec,
+    Socket,
+    Task,
+    Topology,
+)
+from flowctl.model.networks.nodes import ProcessorType
+from flowctl.model.states import Desired, may_request
+from flowctl.planning.health import Health
+from flowctl.recipe.changes.diff import Changes, diff
+from flowctl.state.db.bulk_sql import chunks
+from flowctl.state.db.database import Repository, reading, snapshot, writing
+from flowctl.state.db.rows import (
+    READ_ALL_FROM,
+    bump_revision,
+    delete,
+    exactly,
+    find,
+    insert_many,
+    load,
+    lock_desired_state,
+    record,
+    record_status,
+    select,
+    update,
+    within,
+    write_stamp,
+)
+from flowctl.state.db.tables import NetworkRow, PlugRow, ProcessorRow, SocketRow, TaskRow
+from flowctl.state.networks import embedded_networks, flow_queries, network_links
+from flowctl.state.networks.apply_changes import carry_out, request_processor, write_comments
+from flowctl.state.networks.changed_plugs import update_waiting_calls
+from flowctl.state.networks.removal import delete_network, remove_if_idle
+
+
+class Flows(Repository):
+    """Networks and their objects."""
+
+    @reading
+    def networks(self) -> list[Network]:
+        """Return all networks."""
+        return load(self.database, Network, NetworkRow)
+
+    @reading
+    def network(self, name: str) -> Network:
+        """Return one network.
+
+        Raises:
+            NotFound: there is none of that name.
+        """
+        return find(self.database, Network, NetworkRow, "network", name)
+
+    @snapshot
+    def spec(self, network: str) -> NetworkSpec:
+        """Return the spec of the network, as in a recipe."""
+        return declared(flow_queries.spec(self.database, network))
+
+    @snapshot
+    def topology(self, network: str) -> Topology:
+        """Return a consistent snapshot of the network with all its objects, and their locks."""
+        found = Topology(
+            network=self.network(network),
+            processors=tuple(self.processors(network)),
+            sockets=tuple(self.sockets(network)),
+            plugs=tuple(self.plugs(network)),
+        )
+        return flow_queries.with_locks(self.database, found)
+
+    @snapshot
+    def processors(self, network: str = "") -> list[Processor]:
+        """Return the processors of a network, or of all."""
+        return flow_queries.processors(self.database, *within(ProcessorRow, network=network))
+
+    @snapshot
+    def processor(self, name: str, network: str = "") -> Processor:
+        """Return one processor; `network/name` names its network as well.
+
+        Raises:
+            NotFound: there is none of that name.
+            InvalidInput: several networks have one.
+        """
+        return flow_queries.processor(self.database, name, network)
+
+    @snapshot
+    def sockets(self, network: str = "", processor: str = "") -> list[Socket]:
+        """Return the sockets of a network, of a processor, or of all."""
+        where = within(SocketRow, network=network, processor=processor)
+        return flow_queries.sockets(self.database, *where)
+
+    @snapshot
+    def socket(self, name: str, network: str = "") -> Socket:
+        """Return one socket, called `processor.socket`.
+
+        Raises:
+            NotFound: there is none of that name.
+            InvalidInput: several networks have one.
+        """
+        return flow_queries.socket(self.database, name, network)
+
+    @reading
+    def plugs(self, network: str = "") -> list[Plug]:
+        """Return the plugs of a network, or of all."""
+        return flow_queries.plugs(self.database, *within(PlugRow, network=network))
+
+    @reading
+    def plug(self, name: str, network: str = "") -> Plug:
+        """Return one plug.
+
+        Raises:
+            NotFound: there is none of that name.
+            InvalidInput: several networks have one.
+        """
+        return find(self.database, Plug, PlugRow, "plug", name, network)
+
+    @writing
+    def apply(self, changes: Changes, *, expect: int | None, recipe: str = "") -> Network:
+        """Apply all changes, or none, and return the network.
+
+        Raises:
+            Conflict: the network is not at revision `expect`, or its existence contradicts `changes`.
+        """
+        lock_desired_state(self.database)
+        self._expect(changes, expect)
+        if changes.is_empty:
+            return self.network(changes.network)
+        changes = embedded_networks.with_copies(self.database, changes)
+        for change in changes.changes:
+            carry_out(self.database, changes.network, change)
+        update_waiting_calls(self.database, changes)
+        network_links.check_links(self.database, changes)
+        bump_revision(self.database, changes.network)
+        embedded_networks.update_copies(self.database, changes)
+        if recipe:
+            where = [NetworkRow.name == changes.network]
+            update(self.database, NetworkRow, where, recipe=recipe)
+        done = {"add": "added", "update": "changed", "remove": "removed", "restart": "restarted"}
+        counts = changes.summary().items()
+        summary = ", ".join(f"{count} {done[word]}" for word, count in counts if count)
+        record(self.database, "network", changes.network, "applied", summary, changes.network)
+        return self.network(changes.network)
+
+    @snapshot
+    def with_copies(self, changes: Changes) -> Changes:
+        """Return changes of a recipe with those that `apply` makes in copies of other networks.
+
+        Raises:
+            Refused: a plug has no open socket to lead to, or the network would contain itself.
+        """
+        return embedded_networks.with_copies(self.database, changes)
+
+    @writing
+    def renew_copies(self, network: str) -> None:
+        """Update what a network contains of others that it uses, if they were changed without it.
+
+        Raises:
+            Refused: it needs a socket that does not exist any more.
+        """
+        lock_desired_state(self.database)
+        embedded_networks.renew_copies(self.database, network)
+
+    @writing
+    def comment(self, network: str, comments: Sequence[Comment]) -> set[str]:
+        """Replace the comments of a recipe, and return the paths of those that differ; the revision stays."""
+        return write_comments(self.database, network, comments)
+
+    @snapshot
+    def refuse_needed(self, network: str) -> None:
+        """Raise `Refused` if another network has a plug to this one, or uses it as a processor."""
+        network_links.refuse_linked(self.database, network)
+        embedded_networks.refuse_used(self.database, network)
+
+    @writing
+    def delete_network(self, name: str, *, purge: bool = False) -> dict[str, int]:
+        """Delete a network with all its objects; with `purge` also its calls and events.
+
+        Raises:
+            NotFound: there is none of that name.
+            Refused: another network needs it.
+        """
+        bump_revision(self.database)
+        self.network(name)
+        self.refuse_needed(name)
+        counts = delete_network(self.database, name, purge=purge)
+        record(self.database, "network", name, "removed", network="" if purge else name)
+        return counts
+
+    @writing
+    def request(
+        self, network: str, processor: str, wanted: Desired, *, receipt: str | None = None
+    ) -> Processor:
+        """Write the requested status of a processor and of all its deployments.
+
+        A processor that is to be removed and has no deployments is deleted at once.
+
+        Raises:
+            Refused: the present request does not allow it.
+            Conflict: the processor was changed since `receipt` was read.
+        """
+        lock_desired_state(self.database)
+        present = self._present(network, processor, receipt)
+        network, processor = present.network, present.name
+        if not may_request(present.requested_status, wanted):
+            raise Refused(
+                f'cannot change processor "{processor}" from {present.requested_status} to {wanted}'
+            )
+        if present.requested_status is wanted:
+            return present
+        request_processor(self.database, network, processor, wanted)
+        bump_revision(self.database, network)
+        record(self.database, "processor", processor, "requested", wanted, network)
+        removed = wanted is Desired.REMOVED and remove_if_idle(self.database, network, processor)
+        return present if removed else self._written(present, present.spec)
+
+    @writing
+    def rewrite(
+        self, network: str, processor: str, spec: ProcessorSpec, *, receipt: str | None
+    ) -> Processor:
+        """Replace the spec of a processor, including its sockets.
+
+        Raises:
+            Conflict: the processor was changed since `receipt` was read.
+            Refused: it would rename the processor, or remove a socket that has plugs.
+        """
+        lock_desired_state(self.database)
+        return self.replace_spec(self._present(network, processor, receipt), spec)
+
+    @writing
+    def replace_spec(self, present: Processor, spec: ProcessorSpec) -> Processor:
+        """Replace the spec of a processor that was read in the same transaction.
+
+        Raises:
+            Refused: it would rename the processor, or remove a socket that has plugs.
+        """
+        network, processor = present.network, present.name
+        if spec.name != processor:
+            raise Refused(f'processor "{processor}" cannot be renamed')
+        old = NetworkSpec(name=network, processors=(present.spec,))
+        changes = diff(old, NetworkSpec(name=network, processors=(spec,)))
+        if changes.is_empty:
+            return present
+        self._check_plugs(network, changes)
+        for change in changes.changes:
+            carry_out(self.database, network, change)
+        network_links.check_links(self.database, changes)
+        bump_revision(self.database, network)
+        embedded_networks.update_copies(self.database, changes)
+        return self._written(present, spec)
+
+    @writing
+    def restart(self, network: str, processor: str) -> Processor:
+        """Request new executors.
+
+        Raises:
+            Refused: the processor is to be removed.
+        """
+        lock_desired_state(self.database)
+        present = self._present(network, processor, None)
+        if present.requested_status is Desired.REMOVED:
+            raise Refused(f'processor "{present.name}" is being removed')
+        return self._change(present, "restarted", restarts=ProcessorRow.restarts + 1)
+
+    @writing
+    def set_gate(self, network: str, processor: str, *, closed: bool) -> Processor:
+        """Close or open a gate.
+
+        Raises:
+            Refused: the processor is not a gate.
+        """
+        lock_desired_state(self.database)
+        present = self._present(network, processor, None)
+        if present.spec.type is not ProcessorType.GATE:
+            raise Refused(f'processor "{present.name}" is a {present.spec.type}, not a gate')
+        if present.closed == closed:
+            return present
+        return self._change(present, "closed" if closed else "opened", closed=closed)
+
+    def _change(self, present: Processor, action: str, **values: Any) -> Processor:
+        """Write columns of a processor, and the event of this change."""
+        network, name = present.network, present.name
+        where = exactly(ProcessorRow, network=network, name=name)
+        update(self.database, ProcessorRow, where, **values, **write_stamp(self.database))
+        bump_revision(self.database, network)
+        record(self.database, "processor", name, action, network=network)
+        return self._written(present, present.spec)
+
+    @writing
+    def save_tasks(self, network: str, processor: str, tasks: Sequence[Task]) -> None:
+        """Store the functions found in the module of a processor; overrides are kept."""
+        lock_desired_state(self.database)
+        where = exactly(ProcessorRow, network=network, name=processor)
+        if not load(self.database, Processor, ProcessorRow, *where):
+            return
+        inside = exactly(TaskRow, network=network, processor=processor)
+        known = load(self.database, Task, TaskRow, *inside)
+        codes = {task.name: task.code for task in known}
+        seen = {
+            task.name: structs.replace(
+                task, processor=processor, code=codes.get(task.name, task.code)
+            )
+            for task in tasks
+        }
+        if {task.name: task for task in known} != seen:
+            delete(self.database, TaskRow, *inside)
+            rows = [structs.asdict(task) | {"network": network} for task in seen.values()]
+            insert_many(self.database, TaskRow, rows)
+
+    @writing
+    def override_code(self, network: str, processor: str, task: str, code: str) -> None:
+        """Override the code of a function; an empty text removes the override.
+
+        Raises:
+            NotFound: the processor has no such task.
+        """
+        lock_desired_state(self.database)
+        present = self._present(network, processor, None)
+        network, processor = present.network, present.name
+        where = exactly(TaskRow, network=network, processor=processor, name=task)
+        if not update(self.database, TaskRow, where, code=code):
+            raise NotFound("task", task)
+        self.restart(network, processor)
+
+    @writing
+    def settle(self, seen: Mapping[tuple[str, str], Health]) -> None:
+        """Write the observed health of processors; a changed status becomes an event.
+
+        Unchanged values are not written again.
+        """
+        names = sorted({name for _, name in seen})
+        near = [ProcessorRow.name.in_(names)] if len(names) < READ_ALL_FROM else []
+        groups: dict[tuple[str, Health], list[Processor]] = defaultdict(list)
+        for old in load(self.database, Processor, ProcessorRow, *near):
+            found = seen.get((old.network, old.name))
+            if found is not None and found != Health.of(old):
+                groups[old.network, found].append(old)
+        for (network, found), alike in groups.items():
+            self._settle(network, found, alike)
+
+    def _settle(self, network: str, seen: Health, alike: Sequence[Processor]) -> None:
+        for some in chunks(alike):
+            names = [processor.name for processor in some]
+            where = [ProcessorRow.network == network, ProcessorRow.name.in_(names)]
+            values = {"deployed_cpus": seen.deployed, "running_cpus": seen.running}
+            update(
+                self.database, ProcessorRow, where, status=seen.status, error=seen.error, **values
+            )
+        record_status(self.database, "processor", alike, seen.status, seen.error)
+
+    def _expect(self, changes: Changes, expect: int | None) -> None:
+        rows = select(self.database, [NetworkRow.revision], NetworkRow.name == changes.network)
+        name, again = changes.network, "create a new plan"
+        if changes.new and rows:
+            raise Conflict(f'network "{name}" was created meanwhile', remedy=again)
+        if not changes.new and not rows:
+            raise Conflict(f'network "{name}" was deleted', remedy=again)
+        if rows and expect is not None and rows[0][0] != expect:
+            raise Conflict(
+                f'network "{name}" is at revision {rows[0][0]}, not {expect}', remedy=again
+            )
+
+    def _written(self, present: Processor, spec: ProcessorSpec) -> Processor:
+        """Return a processor after its row was written; `spec` has its sockets."""
+        names = present.name, present.network
+        found = find(self.database, Processor, ProcessorRow, "processor", *names)
+        return structs.replace(found, spec=spec)
+
+    def _present(self, network: str, name: str, receipt: str | None) -> Processor:
+        present = flow_queries.processor(self.database, name, network)
+        if receipt is not None and present.receipt != receipt:
+            raise Conflict(
+                f'processor "{name}" was changed by another user', remedy="read it again"
+            )
+        return present
+
+    def _check_plugs(self, network: str, changes: Changes) -> None:
+        gone = [change.name for change in changes.of("socket", "remove")]
+        if not gone:
+            return
+        used = PlugRow.source.in_(gone) | PlugRow.target.in_(gone)
+        rows = select(self.database, [PlugRow.name], PlugRow.network == network, used)
+        if rows:
+            raise Refused(f'plug "{rows[0][0]}" uses a socket that would be removed')

@@ -1,0 +1,382 @@
+"""The journal of users' changes, written in the same transaction as the change."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from datetime import datetime
+from typing import Any, TypeVar
+
+from msgspec import structs
+from peewee import fn
+
+from flowctl.errors import NotFound
+from flowctl.model.cluster.journal import (
+    RECIPE_KINDS,
+    DesiredState,
+    Entry,
+    Trash,
+    reversed_differences,
+)
+from flowctl.model.networks.flow import NetworkSpec, Processor, Task
+from flowctl.model.networks.locks import Lock
+from flowctl.model.networks.nodes import ProcessorType
+from flowctl.model.states import Desired
+from flowctl.state.db.database import Database, Repository, reading, snapshot, writing
+from flowctl.state.db.fields import encode
+from flowctl.state.db.rows import (
+    READ_ALL_FROM,
+    bump_revision,
+    delete,
+    exactly,
+    insert,
+    load,
+    lock_desired_state,
+    select,
+    update,
+    within,
+)
+from flowctl.state.db.tables import NetworkRow, ProcessorRow, TaskRow
+from flowctl.state.db.traffic_tables import JournalRow, TrashRow
+from flowctl.state.networks.apply_changes import request_processor
+from flowctl.state.networks.locks import (
+    locks,
+    refuse,
+    refuse_locked,
+    remove_lock,
+    replace_locks,
+    write_lock,
+)
+
+T = TypeVar("T")
+
+
+def expired_changes(database: Database, before: datetime, network: str = "") -> list[Any]:
+    """Return the conditions for the entries (of a network) that are old enough to be deleted.
+
+    The version that was in effect at that time is not: it was replaced later, or never.
+    """
+    where = [JournalRow.at < before, *within(JournalRow, network=network)]
+    rest = JournalRow.select(JournalRow.network).where(
+        JournalRow.version > 0, JournalRow.at >= before
+    )
+    newest = JournalRow.select(fn.MAX(JournalRow.id)).where(
+        *where,
+        JournalRow.version > 0,
+        JournalRow.network.in_(rest) | JournalRow.network.in_(NetworkRow.select(NetworkRow.name)),
+    )
+    kept = [row[0] for row in database.rows(newest.group_by(JournalRow.network))]
+    return [*where, JournalRow.id.not_in(kept)] if kept else where
+
+
+def follow_network(database: Database, old: str, new: str) -> None:
+    """Assign the changes of a renamed network to its new name.
+
+    Its versions are numbered after those of a deleted network that had this name.
+    """
+    inside, last = exactly(JournalRow, network=old), last_version(database, new)
+    are_versions = [*inside, JournalRow.version > 0]
+    update(database, JournalRow, are_versions, network=new, version=JournalRow.version + last)
+    update(database, JournalRow, inside, network=new)
+
+
+def last_version(database: Database, network: str) -> int:
+    """Return the number of the newest version of a network; 0 if it has none."""
+    order, inside = (JournalRow.version.desc(),), JournalRow.network == network
+    rows = select(database, [JournalRow.version], inside, order=order, limit=1)
+    return int(rows[0][0]) if rows else 0
+
+
+def _is_version(entry: Entry) -> bool:
+    return any(difference.kind in RECIPE_KINDS for difference in entry.differences)
+
+
+def _no_version(network: str, number: int) -> NotFound:
+    remedy = f"flowctl versions {network} lists them"
+    return NotFound("version", f"{network}@{number}", remedy=remedy)
+
+
+class Journal(Repository):
+    """Changes by users, and the trash that some of them created."""
+
+    @writing
+    def locked(self, work: Callable[[], T]) -> T:
+        """Call `work` in one transaction, without concurrent changes of the desired state."""
+        lock_desired_state(self.database)
+        return work()
+
+    @writing
+    def keep(self, work: Callable[[], tuple[T, Entry | None]]) -> T:
+        """Apply a change and write its entry in one transaction; `work` may be called repeatedly.
+
+        Raises:
+            Refused: another person locked an object that was changed; nothing takes effect.
+        """
+        lock_desired_state(self.database)
+        held = locks(self.database)  # first: `work` may delete them
+        value, entry = work()
+        if entry is not None:
+            self._refuse_locked(held, entry)
+            self._add(entry, None) if entry.undoes else self._insert(entry)
+        return value
+
+    @writing
+    def add(self, entry: Entry, trash: Trash | None = None) -> int:
+        """Write an entry with the trash queue it will fill, and return its number.
+
+        Raises:
+            Refused: another person locked the object.
+        """
+        self._refuse_locked(locks(self.database), entry)
+        return self._add(entry, trash)
+
+    @reading
+    def check_locks(self, entry: Entry) -> None:
+        """Refuse a change before it begins, if another person locked an object that it changes."""
+        self._refuse_locked(locks(self.database), entry)
+
+    def _refuse_locked(self, held: Sequence[Lock], entry: Entry) -> None:
+        if held:
+            changed = self.entry(entry.undoes).differences if entry.undoes else entry.differences
+            refuse_locked(self.database, held, entry, changed)
+
+    def _add(self, entry: Entry, trash: Trash | None) -> int:
+        self._insert(entry)
+        query = JournalRow.select(JournalRow.id).order_by(JournalRow.id.desc()).limit(1)
+        number = int(
+            self.database.unlimited.rows(query.where(JournalRow.batch == entry.batch))[0][0]
+        )
+        if entry.undoes:
+            undone = number if entry.action == "undo" else 0
+            update(self.database, JournalRow, [JournalRow.id == entry.undoes], undone_by=undone)
+        if trash is not None:
+            insert(self.database, TrashRow, [structs.asdict(trash) | {"entry": number}])
+        return number
+
+    @writing
+    def settle(self, number: int, result: str, *, final: bool = False) -> None:
+        """Write the result of a change; a `final` one cannot be undone."""
+        values = {"result": result} | ({"shift": "null"} if final else {})
+        update(self.database, JournalRow, [JournalRow.id == number], **values)
+
+    @writing
+    def redone(self, number: int) -> None:
+        """Record that a change of messages was repeated as another change."""
+        where = [JournalRow.id == number]
+        update(self.database, JournalRow, where, undone_by=0, shift="null")
+
+    @reading
+    def entry(self, number: int) -> Entry:
+        """Return one entry.
+
+        Raises:
+            NotFound: there is none of this number.
+        """
+        found = self._entries(JournalRow.id == number)
+        if not found:
+            raise NotFound("change", str(number), remedy="flowctl history")
+        return found[0]
+
+    @reading
+    def entries(
+        self,
+        *,
+        network: str = "",
+        who: str = "",
+        batch: str = "",
+        versions: bool = False,
+        before: int = 0,
+        limit: int = 50,
+    ) -> list[Entry]:
+        """Return entries, newest first; with a number only those before it.
+
+        With `versions`, return only changes that made a version of a network.
+        """
+        where = within(JournalRow, network=network, who=who, batch=batch)
+        if versions:
+            where.append(JournalRow.version > 0)
+        if before:
+            where.append(JournalRow.id < before)
+        return self._entries(*where, limit=limit)
+
+    @snapshot
+    def since_version(self, network: str, number: int) -> tuple[NetworkSpec | None, list[Entry]]:
+        """Return a network, None if it does not exist, and the changes of its recipe from a version on.
+
+        The newest change is first, and the one that made the version is last. All changes are
+        returned for version 0, the network before the first change.
+
+        Raises:
+            NotFound: there is no such version, or a change after it has expired.
+        """
+        inside = JournalRow.network == network
+        made = self._entries(inside, JournalRow.version == number) if number else []
+        numbered = self._entries(inside, JournalRow.version > number, limit=None) + made
+        # Earlier releases, which other users may still have, number no versions.
+        since = JournalRow.version == 0, JournalRow.id > (made[0].id if made else 0)
+        others = map(self._with_differences, self._entries(inside, *since, limit=None))
+        changed = [*map(self._with_differences, numbered), *filter(_is_version, others)]
+
+        def place(entry: Entry) -> tuple[int, int]:
+            earlier = (known.version for known in numbered if known.id < entry.id)
+            return entry.version or max(earlier, default=number), entry.id
+
+        changed.sort(key=place, reverse=True)
+        known = [entry.version for entry in changed if entry.version]
+        first = number - len(made)
+        if known != [*range(first + len(known), first, -1)] or not all(map(_is_version, changed)):
+            raise _no_version(network, number)
+        if number and not made:
+            raise _no_version(network, number)
+        return self._spec(network), changed
+
+    def _with_differences(self, entry: Entry) -> Entry:
+        """Return an entry with its differences, for an undo by an earlier release those of its change."""
+        if entry.differences or not entry.undoes:
+            return entry
+        # Danger: an account could name a change of another network, whose code it may not read.
+        same = JournalRow.id == entry.undoes, JournalRow.network == entry.network
+        changed = next((found.differences for found in self._entries(*same)), ())
+        changed = reversed_differences(changed) if entry.action == "undo" else changed
+        return structs.replace(entry, differences=changed)
+
+    @reading
+    def undone(self, by: Sequence[int]) -> list[Entry]:
+        """Return the entries that were undone by these and not repeated, newest first."""
+        return self._entries(JournalRow.undone_by.in_(list(by)), limit=len(by))
+
+    @reading
+    def trash(self, before: datetime | None = None) -> list[Trash]:
+        """Return the queues of purged messages, oldest first; with a time only older ones."""
+        where = [] if before is None else [TrashRow.at < before]
+        return load(self.database, Trash, TrashRow, *where, order=(TrashRow.at, TrashRow.queue))
+
+    @writing
+    def forget_trash(self, queues: Sequence[str]) -> None:
+        """Delete records of empty or deleted trash queues; their changes cannot be undone then."""
+        for queue in queues:
+            delete(self.database, TrashRow, TrashRow.queue == queue)
+
+    @writing
+    def expire(self, before: datetime, network: str = "") -> int:
+        """Delete older entries (of a network) and return their number."""
+        return delete(self.database, JournalRow, *expired_changes(self.database, before, network))
+
+    @reading
+    def desired_state(self, network: str) -> DesiredState | None:
+        """Return everything that users can change in a network; None if it does not exist."""
+        spec = self._spec(network)
+        return structs.replace(self.settings(network), spec=spec) if spec else None
+
+    def _spec(self, network: str) -> NetworkSpec | None:
+        from flowctl.state.networks.flows import Flows
+
+        try:
+            return Flows(self.database).spec(network)
+        except NotFound:
+            return None
+
+    @reading
+    def settings(
+        self, network: str, names: Sequence[str] = (), *, everything: bool = True
+    ) -> DesiredState:
+        """Return the settings of these processors, or of all; the spec of the network is empty.
+
+        Without `everything` these are the requested status and gates, but no overrides and locks.
+        """
+        inside = exactly(ProcessorRow, network=network)
+        replaced = [*exactly(TaskRow, network=network), TaskRow.code != ""]
+        if 0 < len(names) < READ_ALL_FROM:
+            inside.append(ProcessorRow.name.in_(list(names)))
+            replaced.append(TaskRow.processor.in_(list(names)))
+        processors = load(self.database, Processor, ProcessorRow, *inside)
+        return DesiredState(
+            spec=NetworkSpec(name=network),
+            requested={processor.name: processor.requested_status for processor in processors},
+            code=tuple(load(self.database, Task, TaskRow, *replaced)) if everything else (),
+            gates={
+                processor.name: "closed" if processor.closed else "open"
+                for processor in processors
+                if processor.spec.type is ProcessorType.GATE
+            },
+            locks=tuple(locks(self.database, network)) if everything else (),
+        )
+
+    @writing
+    def restore(self, network: str, wanted: DesiredState, present: DesiredState) -> None:
+        """Restore requests, gates, overrides and locks of a network whose spec is already restored."""
+        lock_desired_state(self.database)
+        columns = [ProcessorRow.name, ProcessorRow.requested_status]
+        held = dict(select(self.database, columns, *exactly(ProcessorRow, network=network)))
+        requested = {
+            name: status
+            for name, status in wanted.requested.items()
+            if held.get(name, Desired.REMOVED) not in (Desired.REMOVED, status)
+        }
+        gates = dict(wanted.gates.items() - present.gates.items())
+        stale = [task for task in present.code if task not in wanted.code]
+        fresh = [task for task in wanted.code if task not in present.code]
+        if not (requested or gates or stale or fresh or wanted.locks != present.locks):
+            return
+        for name, status in requested.items():
+            request_processor(self.database, network, name, status)
+        for name, word in gates.items():
+            where = exactly(ProcessorRow, network=network, name=name)
+            update(self.database, ProcessorRow, where, closed=word == "closed")
+        self._restore_code(network, stale, fresh)
+        replace_locks(self.database, present.locks, wanted.locks)
+        bump_revision(self.database, network)
+
+    @reading
+    def locks(self, network: str = "") -> list[Lock]:
+        """Return the locks in a network, or all."""
+        return locks(self.database, network)
+
+    @writing
+    def lock(self, lock: Lock) -> None:
+        """Lock a network or a processor; a present lock is replaced."""
+        lock_desired_state(self.database)
+        write_lock(self.database, lock)
+        bump_revision(self.database)
+
+    @writing
+    def unlock(self, network: str, processor: str, who: str, *, force: bool = False) -> Lock | None:
+        """Unlock a processor, or the network if the name is empty, and return the lock that it had.
+
+        `force` also removes the lock of another person, if people share an account.
+
+        Raises:
+            Refused: another person locked the object.
+        """
+        lock_desired_state(self.database)
+        found = next(
+            (lock for lock in locks(self.database, network) if lock.name == processor), None
+        )
+        if found is None:
+            return None
+        if found.locked_by != who:
+            refuse(self.database, [found], who, force=force)
+        remove_lock(self.database, network, processor)
+        bump_revision(self.database)
+        return found
+
+    def _insert(self, entry: Entry) -> None:
+        row = structs.asdict(entry) | {"shift": encode(entry.shift)}
+        del row["id"]
+        if _is_version(entry):
+            earlier: Any = JournalRow.alias()  # numbered in the statement, which saves a query
+            number = earlier.select(fn.COALESCE(fn.MAX(earlier.version), 0) + 1)
+            row["version"] = number.where(earlier.network == entry.network)
+        insert(self.database, JournalRow, [row])
+
+    def _restore_code(self, network: str, stale: Sequence[Task], fresh: Sequence[Task]) -> None:
+        for task in (*(structs.replace(old, code="") for old in stale), *fresh):
+            where = exactly(TaskRow, network=network, processor=task.processor, name=task.name)
+            if not update(self.database, TaskRow, where, code=task.code) and task.code:
+                insert(self.database, TaskRow, [structs.asdict(task) | {"network": network}])
+        for name in {task.processor for task in (*stale, *fresh)}:
+            where = exactly(ProcessorRow, network=network, name=name)
+            update(self.database, ProcessorRow, where, restarts=ProcessorRow.restarts + 1)
+
+    def _entries(self, *where: Any, limit: int | None = 1) -> list[Entry]:
+        order = (JournalRow.id.desc(),)
+        return load(self.database, Entry, JournalRow, *where, order=order, limit=limit)

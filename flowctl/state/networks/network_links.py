@@ -1,0 +1,183 @@
+"""Plugs between two networks.
+
+Each belongs to one of them, whose recipe contains it. In its row, the columns `source` and `target`, which can only
+refer to sockets of this network, both contain the end that is in it.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import cast
+
+from msgspec import structs
+
+from flowctl.errors import NotFound, Refused
+from flowctl.model.calls.canvas import COMPLETE, START
+from flowctl.model.networks.flow import Plug, PlugSpec, ProcessorSpec, SocketSpec
+from flowctl.model.networks.naming import leaves_network, links_networks
+from flowctl.model.networks.nodes import CANVASES, ProcessorType
+from flowctl.recipe.changes.diff import Changes
+from flowctl.state.db.database import Database
+from flowctl.state.db.rows import exactly, select
+from flowctl.state.db.tables import NetworkRow, PlugRow, ProcessorRow
+from flowctl.state.networks import flow_queries
+
+
+def links(database: Database) -> list[Plug]:
+    """Return all plugs between networks, also those in networks that a token does not allow."""
+    return flow_queries.plugs(database.unlimited, PlugRow.source == PlugRow.target)
+
+
+def from_network(database: Database, network: str) -> list[Plug]:
+    """Return the plugs of other networks that begin in this one, as if they were plugs of this one."""
+    return [
+        structs.replace(
+            plug,
+            spec=structs.replace(
+                plug.spec,
+                source=plug.spec.source.removeprefix(f"{network}/"),
+                target=f"{plug.network}/{plug.spec.target}",
+            ),
+        )
+        for plug in links(database)
+        if plug.spec.source.startswith(f"{network}/")
+    ]
+
+
+def check_links(database: Database, changes: Changes) -> None:
+    """Check the plugs between networks after changes were carried out.
+
+    Raises:
+        NotFound: the socket of a new plug does not exist.
+        Refused: a plug could not deliver, would close a cycle, or would lose a socket.
+    """
+    for change in changes.of("plug"):
+        if change.after is not None:
+            _check_plug(database, cast("PlugSpec", change.after))
+    if (removed := changes.of("socket", "remove")) and links(database):
+        for change in removed:
+            refuse_linked(database, changes.network, change.name)
+    _check_changed_ends(database, changes)
+    _check_cycles(database, changes)
+
+
+def _check_changed_ends(database: Database, changes: Changes) -> None:
+    """Refuse new settings of a socket with which a plug of another network could not deliver."""
+    changed = {change.name for change in changes.of("socket", "update")} | {
+        change.name for change in changes.of("processor", "update") if "type" in change.fields
+    }
+    if not changed:
+        return
+    for plug in links(database):
+        network, _, socket = _outer_end(plug.spec).partition("/")
+        if network == changes.network and changed & {socket, socket.partition(".")[0]}:
+            try:
+                _check_plug(database, plug.spec)
+            except Refused as error:
+                raise _refusal(database, plug, f"would stop working: {error.message}") from error
+
+
+def _check_cycles(database: Database, changes: Changes) -> None:
+    """Refuse new plugs that close a cycle through other networks."""
+    added = any(change.after is not None for change in changes.of("plug"))
+    networks = _connected(links(database), changes.network) if added else set()
+    if len(networks) < 2:
+        return
+    from flowctl.recipe.load.wiring import cycles  # only now: daemons do not need it
+
+    edges = defaultdict[str, dict[str, None]](dict)
+    for plug in flow_queries.plugs(database, PlugRow.network.in_(sorted(networks))):
+        if not plug.spec.allow_cycle:
+            source, target = (
+                end if "/" in end else f"{plug.network}/{end}"
+                for end in (plug.spec.source, plug.spec.target)
+            )
+            edges[source][target] = None
+    for cycle in cycles(edges):
+        passed = {socket.partition("/")[0] for socket in cycle}
+        if len(passed) > 1 and changes.network in passed:
+            raise Refused(
+                f"a cycle through several networks: {' -> '.join(cycle)}",
+                remedy="write `allow_cycle: true` on one of these plugs to allow it",
+            )
+
+
+def _connected(between: Sequence[Plug], network: str) -> set[str]:
+    """Return a network with all that plugs connect it with, directly or through others."""
+    pairs = [{plug.network, _outer_end(plug.spec).partition("/")[0]} for plug in between]
+    found, size = {network}, 0
+    while len(found) > size:
+        size = len(found)
+        found.update(*(pair for pair in pairs if pair & found))
+    return found
+
+
+def _outer_end(spec: PlugSpec) -> str:
+    """Return the end of a plug that is in another network than the plug."""
+    return spec.target if leaves_network(spec) else spec.source
+
+
+def refuse_linked(database: Database, network: str, name: str = "") -> None:
+    """Refuse to remove a network or a socket that has plugs of other networks.
+
+    Raises:
+        Refused: there is such a plug.
+    """
+    address = f"{network}/{name}"
+    for plug in links(database):
+        for end in (plug.spec.source, plug.spec.target):
+            if end == address or end.startswith(f"{address}." if name else address):
+                raise _refusal(database, plug, f"connects {end} with another network")
+
+
+def _refusal(database: Database, plug: Plug, reason: str) -> Refused:
+    """Return the error for a change that a plug prevents; it names only what the user may see."""
+    if not select(database, [NetworkRow.name], NetworkRow.name == plug.network):
+        return Refused(f"a plug that you cannot see {reason}", remedy="ask an administrator")
+    name = f"{plug.network}/{plug.name}"
+    return Refused(f"plug {name} {reason}", remedy=f"delete it first: flowctl delete plug {name}")
+
+
+def _check_plug(database: Database, spec: PlugSpec) -> None:
+    """Check the end of a plug that is in another network, if there is one."""
+    if not links_networks(spec):
+        return
+    address = _outer_end(spec)
+    network, _, name = address.partition("/")
+    processor, _, own = name.partition(".")
+    where = exactly(ProcessorRow, network=network, name=processor)
+    owner = next((found.spec for found in flow_queries.processors(database, *where)), None)
+    socket = next((item for item in owner.sockets if item.name == own), None) if owner else None
+    if owner is None or socket is None:
+        remedy = f"apply network {network} first, or remove this plug"
+        raise NotFound("socket", address, remedy=remedy)
+    if leaves_network(spec):
+        _check_target(address, owner, socket)
+    else:
+        _check_source(address, owner, structs.replace(spec, source=name, target=f"/{spec.target}"))
+
+
+def _check_target(address: str, owner: ProcessorSpec, socket: SocketSpec) -> None:
+    if owner.type is ProcessorType.DATA or (owner.type in CANVASES and socket.name == COMPLETE):
+        raise Refused(f"{address} has no input", remedy="lead the plug to another socket")
+    if socket.wait_all:
+        network = address.partition("/")[0]
+        raise Refused(
+            f"{address} waits for all plugs of its own network",
+            remedy=f"write the plug into the recipe of {network} instead",
+        )
+
+
+def _check_source(address: str, owner: ProcessorSpec, spec: PlugSpec) -> None:
+    """Refuse a plug that would get no message; `spec` is written as in the network of its source."""
+    from flowctl.recipe.load.nodes import check_ends
+    from flowctl.recipe.syntax.diagnostics import Notes  # only now: daemons do not need them
+
+    if owner.type in CANVASES and spec.source == f"{owner.name}.{START}":
+        end = f"{address.partition('.')[0]}.{COMPLETE}"
+        raise Refused(f"{address} has no output", remedy=f"lead the plug from {end}")
+    notes = Notes()
+    check_ends("plug", spec, {owner.name: owner}, notes)
+    for problem in notes.problems:
+        raise Refused(f"{address}: {problem.message}", remedy=problem.remedy)

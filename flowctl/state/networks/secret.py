@@ -1,0 +1,98 @@
+"""Secrets of networks, and the keys with which they are encrypted."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from msgspec import structs
+
+from flowctl.errors import NotFound
+from flowctl.model.networks.flow import Network, Processor
+from flowctl.model.networks.naming import nearest
+from flowctl.model.networks.secret import Secret, SecretKey
+from flowctl.state.db.database import Repository, reading, writing
+from flowctl.state.db.rows import bump_revision, delete, exactly, find, insert, load, update, within
+from flowctl.state.db.tables import NetworkRow, ProcessorRow, SecretKeyRow, SecretRow
+
+
+class Secrets(Repository):
+    """Encrypted values, and public keys."""
+
+    @reading
+    def encryption_keys(self) -> list[SecretKey]:
+        """Return all keys, the newest first, which encrypts."""
+        newest = (SecretKeyRow.created_at.desc(), SecretKeyRow.id)
+        return load(self.database, SecretKey, SecretKeyRow, order=newest)
+
+    @writing
+    def add_key(self, key: SecretKey, *, only_first: bool = False) -> SecretKey:
+        """Add a key and return the newest one; with `only_first`, add none if there is one."""
+        bump_revision(self.database)  # before the read, so that only one user adds the first
+        known = self.encryption_keys()
+        if not (known and only_first) and key.id not in {other.id for other in known}:
+            insert(self.database, SecretKeyRow, [structs.asdict(key)])
+        return self.encryption_keys()[0]
+
+    @reading
+    def listed(self, network: str = "") -> list[Secret]:
+        """Return the secrets of a network, or of all."""
+        where = within(SecretRow, network=network)
+        return load(
+            self.database, Secret, SecretRow, *where, order=(SecretRow.network, SecretRow.name)
+        )
+
+    @writing
+    def save(self, secret: Secret) -> list[str]:
+        """Store a secret; return the processors that use it, which get new executors.
+
+        Raises:
+            NotFound: the network does not exist.
+        """
+        bump_revision(self.database)
+        find(self.database, Network, NetworkRow, "network", secret.network)
+        place = exactly(SecretRow, network=secret.network, name=secret.name)
+        versions = [old.version for old in load(self.database, Secret, SecretRow, *place)]
+        delete(self.database, SecretRow, *place)
+        row = structs.asdict(secret) | {"version": max(versions, default=0) + 1}
+        insert(self.database, SecretRow, [row])
+        return self._replace_executors(secret.network, secret.name)
+
+    @writing
+    def reencrypt(self, encrypted_anew: Callable[[Secret], Secret]) -> list[Secret]:
+        """Encrypt all values with another key, and return the secrets that had an older one.
+
+        `encrypted_anew` returns a secret with the same value. Executors are not replaced.
+        """
+        bump_revision(self.database)  # before the read, so that nobody sets a value in between
+        known = self.listed()
+        changed = [new for old in known if (new := encrypted_anew(old)).key_id != old.key_id]
+        for secret in changed:
+            place = exactly(SecretRow, network=secret.network, name=secret.name)
+            values = {"key_id": secret.key_id, "encrypted": secret.encrypted}
+            update(self.database, SecretRow, place, **values)
+        return changed
+
+    @writing
+    def delete(self, network: str, name: str) -> list[str]:
+        """Delete a secret; return the processors that use it, which cannot start executors now.
+
+        Raises:
+            NotFound: it does not exist.
+        """
+        bump_revision(self.database)
+        if not delete(self.database, SecretRow, *exactly(SecretRow, network=network, name=name)):
+            near = nearest(name, [secret.name for secret in self.listed(network)])
+            raise NotFound("secret", name, near=near, remedy="flowctl secret ls")
+        return self._replace_executors(network, name)
+
+    def _replace_executors(self, network: str, name: str) -> list[str]:
+        inside = ProcessorRow.network == network
+        users = [
+            processor.name
+            for processor in load(self.database, Processor, ProcessorRow, inside)
+            if name in processor.spec.secrets()
+        ]
+        for user in users:
+            where = exactly(ProcessorRow, network=network, name=user)
+            update(self.database, ProcessorRow, where, generation=ProcessorRow.generation + 1)
+        return users

@@ -1,0 +1,1 @@
+"""Events, alerts and totals, and the removal of old records."""

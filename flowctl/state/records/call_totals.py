@@ -1,0 +1,66 @@
+"""Totals of calls, which the leading scheduler counts from the events of workers."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+
+from peewee import fn
+
+from flowctl.model.calls.call_events import Mark
+from flowctl.model.calls.call_totals import Totals
+from flowctl.state.db.bulk_sql import delete_keys, insert_rows
+from flowctl.state.db.database import Repository, reading, writing
+from flowctl.state.db.tables import CounterRow
+from flowctl.state.records.events import Events
+
+_CURSOR = "calls"
+_PREFIX = f"{_CURSOR}/"
+_REPLACE = "ON CONFLICT (name) DO UPDATE SET value = excluded.value"
+
+
+class CallTotals(Repository):
+    """The totals, and the position in the events up to which they were counted."""
+
+    @reading
+    def read(self) -> Totals:
+        """Return the totals of all processors, including those of removed ones."""
+        query = CounterRow.select(CounterRow.name, CounterRow.value)
+        found: Totals = {}
+        mine = fn.SUBSTR(CounterRow.name, 1, len(_PREFIX)) == _PREFIX
+        for name, value in self.database.rows(query.where(mine)):
+            _, network, processor, item = name.split("/")
+            found.setdefault((network, processor), Counter())[item] = value
+        return found
+
+    @reading
+    def mark(self) -> Mark | None:
+        """Return the position in the events, or None before the first one."""
+        return Events(self.database).cursor(_CURSOR)
+
+    @writing
+    def record(
+        self, totals: Mapping[tuple[str, str], Mapping[str, int]], mark: Mark, *, term: int | None
+    ) -> None:
+        """Replace these totals and the position.
+
+        Raises:
+            Conflict: the leader of `term` no longer leads.
+        """
+        Events(self.database).advance(_CURSOR, mark, term=term)
+        rows = [
+            (_name(*place, item), value)
+            for place, items in totals.items()
+            for item, value in items.items()
+        ]
+        insert_rows(self.database, "counter", ("name", "value"), sorted(rows), _REPLACE)
+
+    @writing
+    def forget(self, totals: Totals, places: Iterable[tuple[str, str]]) -> None:
+        """Delete the totals of these processors."""
+        names = [_name(*place, item) for place in places for item in totals[place]]
+        delete_keys(self.database, "counter", "name", names)
+
+
+def _name(network: str, processor: str, item: str) -> str:
+    return f"{_PREFIX}{network}/{processor}/{item}"

@@ -1,0 +1,183 @@
+"""Recorded events, in the order in which they became visible."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+from itertools import takewhile
+from typing import Any
+
+from peewee import SQL
+
+from flowctl.model.calls.call_events import ORPHANED, OUTCOMES, STARTED, Mark
+from flowctl.model.calls.calls import Event
+from flowctl.state.db.database import Database, Repository, reading, writing
+from flowctl.state.db.rows import check_term, expire, load, select, within, write_events
+from flowctl.state.db.tables import CounterRow
+from flowctl.state.db.traffic_tables import EventRow
+
+
+class Events(Repository):
+    """Recorded events."""
+
+    @writing
+    def add(self, events: Sequence[Event]) -> None:
+        """Record events; their ids are assigned here."""
+        write_events(self.database, events)
+
+    @reading
+    def list(
+        self,
+        kind: str = "",
+        object: str = "",  # noqa: A002
+        network: str = "",
+        since_id: int = 0,
+        limit: int = 100,
+        newest: bool = False,
+        action: str = "",
+        since: datetime | None = None,
+    ) -> list[Event]:
+        """Return events in order; with `newest` the last ones, else the first after `since_id`.
+
+        All committed events are returned, so a lower id may still appear later. Use `stream` to follow them.
+        """
+        where = within(EventRow, kind=kind, object=object, network=network, action=action)
+        where += [EventRow.id > since_id, *([EventRow.at >= since] if since else [])]
+        where += [*_by_index(kind), *_listed(kind)]
+        order = EventRow.id.desc() if newest else EventRow.id.asc()
+        events = load(self.database, Event, EventRow, *where, order=(order,), limit=limit)
+        return events[::-1] if newest else events
+
+    @reading
+    def lost_starts(self, call_id: str, most: int) -> int:
+        """Count the starts of a call since its last outcome, up to `most`."""
+        actions = EventRow.action.in_([STARTED, ORPHANED, *OUTCOMES])
+        where = [EventRow.object == call_id, EventRow.kind == "call", actions]
+        order = (EventRow.id.desc(),)
+        rows = select(self.database, [EventRow.action], *where, order=order, limit=most)
+        return len(list(takewhile(lambda row: row[0] not in OUTCOMES, rows)))
+
+    @reading
+    def stream(
+        self,
+        after: Mark,
+        *,
+        network: str = "",
+        kind: str = "",
+        limit: int = 500,
+        newest: bool = False,
+    ) -> Sequence[tuple[Mark, Event]]:
+        """Return all events after a mark, including those of calls; with `newest` the last ones.
+
+        Transactions become visible in another order than their ids were assigned. So events are
+        ordered by transaction, up to the oldest running one that can write events: no event ever
+        appears before one already returned.
+        """
+        writer = _WRITER if _settled(self.database) else "'0'"
+        place = SQL("(written_by, id) > (%s::text::xid8, %s)", (str(after.writer), after.id))
+        where = [place if _settled(self.database) else EventRow.id > after.id]
+        where += [*within(EventRow, network=network, kind=kind), *_settled(self.database)]
+        names = Event.__struct_fields__
+        query = EventRow.select(SQL(writer), *[getattr(EventRow, name) for name in names])
+        order = _order(self.database)
+        way = [column.desc() for column in order] if newest else order
+        rows = self.database.rows(query.where(*where).order_by(*way).limit(limit))
+        rows = rows[::-1] if newest else rows
+        events = [(by, Event(**dict(zip(names, row, strict=True)))) for by, *row in rows]
+        return [(Mark(int(by), event.id), event) for by, event in events]
+
+    @reading
+    def mark(self, since: datetime | None = None) -> Mark:
+        """Return the position after all events, or before the first one since a time."""
+        writer = SQL(_WRITER if _settled(self.database) else "'0'")
+        query = EventRow.select(writer, EventRow.id)
+        order = _order(self.database)
+        if since is not None:
+            first = query.where(EventRow.at >= since, *_settled(self.database))
+            if rows := self.database.rows(first.order_by(*order).limit(1)):
+                return Mark(int(rows[0][0]), rows[0][1] - 1)
+        last = query.where(*(_settled(self.database) or [SQL("1 = 1")]))
+        rows = self.database.rows(last.order_by(*(column.desc() for column in order)).limit(1))
+        return Mark(int(rows[0][0]), rows[0][1]) if rows else Mark()
+
+    @reading
+    def held_since(self) -> datetime | None:
+        """Return the time of the first event that `stream` holds back because of an open transaction."""
+        if not _settled(self.database):
+            return None
+        held, order = SQL(f"written_by >= {_HORIZON}"), _order(self.database)
+        rows = select(self.database, [EventRow.at], held, order=order, limit=1)
+        return rows[0][0] if rows else None
+
+    @reading
+    def cursor(self, name: str) -> Mark | None:
+        """Return the stored position of a reader, or None before its first one."""
+        mine = CounterRow.name.in_(list(_places(name)))
+        rows = dict(select(self.database, [CounterRow.name, CounterRow.value], mine))
+        return Mark(*(rows[place] for place in _places(name))) if rows else None
+
+    @writing
+    def advance(self, name: str, mark: Mark, *, term: int | None = None) -> None:
+        """Store the position of a reader.
+
+        Raises:
+            Conflict: the leader of `term` no longer leads.
+        """
+        check_term(self.database, term)
+        for place, value in zip(_places(name), mark[:2], strict=True):
+            row = CounterRow.insert(name=place, value=value)
+            self.database.change(
+                row.on_conflict(conflict_target=[CounterRow.name], preserve=[CounterRow.value])
+            )
+
+    def expire(self, before: datetime, network: str = "") -> int:
+        """Delete older events (of a network) in short transactions; return their number."""
+        gone, is_over = self._expire(before, network)
+        while not is_over:
+            count, is_over = self._expire(before, network)
+            gone += count
+        return gone
+
+    @writing
+    def _expire(self, before: datetime, network: str) -> tuple[int, bool]:
+        return expire(self.database, EventRow, before, *within(EventRow, network=network))
+
+
+def _by_index(kind: str) -> list[Any]:
+    """Return the condition that enables the partial index, which omits the many events of calls."""
+    return [SQL("kind <> 'call'")] if kind not in {"", "call"} else []
+
+
+def _listed(kind: str) -> list[Any]:
+    """Return the condition that omits events of calls from listings, as in the partial index."""
+    return [] if kind else [SQL("kind <> 'batch'")]
+
+
+# Without an alias the text would be called `written_by` too, and ORDER BY would sort by it:
+# "999" after "1000".
+_WRITER = "written_by::text AS writer"
+
+_HORIZON = """(SELECT COALESCE(MIN(running::text::bigint)::text::xid8, pg_snapshot_xmax(pg_current_snapshot()))
+    FROM pg_snapshot_xip(pg_current_snapshot()) AS running
+    WHERE NOT EXISTS (
+        SELECT 1 FROM pg_stat_activity WHERE backend_xid = running::xid AND (
+            datname <> current_database() OR NOT has_table_privilege(usesysid, 'event', 'INSERT')
+        )
+    ))"""
+"""The oldest running transaction that can write events; the numbers are those of the whole server."""
+
+
+def _order(database: Database) -> tuple[Any, ...]:
+    return (SQL("written_by"), EventRow.id) if _settled(database) else (EventRow.id,)
+
+
+def _settled(database: Database) -> list[Any]:
+    """Return the condition that no earlier event can still appear (ids are assigned before commit)."""
+    if database.driver.name != "Postgres":
+        return []
+    return [SQL(f"written_by < {_HORIZON}")]
+
+
+def _places(name: str) -> tuple[str, str]:
+    """Return the names of the two counters that store the position of a reader."""
+    return f"{name}.writer", f"{name}.id"

@@ -1,0 +1,243 @@
+"""Renames networks and processors in place.
+
+Their rows keep their IDs, so requests, schedules, replaced code and locks stay as they are. Values in joins
+are renamed with them, and plugs and canvases of other networks refer to the new name (`renamed_links`).
+Messages are moved afterwards, by the events that are written here (`services.renames`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from msgspec import structs
+from peewee import Value, fn
+
+from flowctl.errors import Conflict
+from flowctl.model.calls.joining import Slot
+from flowctl.model.calls.messages import Outgoing
+from flowctl.model.networks.flow import PlugSpec, ProcessorSpec
+from flowctl.model.networks.naming import (
+    kept_name,
+    leaves_network,
+    plug_name,
+    plug_queue,
+    socket_queue,
+)
+from flowctl.model.networks.secret import Secret
+from flowctl.recipe.load.copied_plugs import waiting_for_all
+from flowctl.recipe.load.new_names import (
+    renamed_comments,
+    renamed_plug,
+    renamed_processor,
+    with_own_steps,
+)
+from flowctl.state.calls.join_values import held, take
+from flowctl.state.calls.outbox import put
+from flowctl.state.db.database import Database, Repository, reading, writing
+from flowctl.state.db.rows import (
+    bump_revision,
+    count,
+    delete,
+    exactly,
+    lock_desired_state,
+    record,
+    select,
+    update,
+    write_stamp,
+)
+from flowctl.state.db.tables import (
+    NetworkRow,
+    ObjectLockRow,
+    PlugRow,
+    ProcessorRow,
+    SecretRow,
+    SocketRow,
+    WorkerRow,
+)
+from flowctl.state.db.traffic_tables import FireRow, FiringRow, GatheringRow, SlotRow
+from flowctl.state.networks import embedded_networks, flow_queries
+from flowctl.state.networks.journal import follow_network
+from flowctl.state.renames import renamed_copies, renamed_links
+
+RENAMING = "renaming"
+"""The action of the events that name queues whose messages have to move."""
+
+
+class Renaming(Repository):
+    """New names for networks and processors."""
+
+    @reading
+    def users(self, address: str) -> list[str]:
+        """Return the other networks that use a network (`shop/`) or a processor (`shop/price.`)."""
+        linked = renamed_links.users(self.database, address)
+        return sorted({*linked, *renamed_copies.users(self.database, address)})
+
+    @writing
+    def processor(self, network: str, old: str, new: str) -> None:
+        """Rename a processor with its copies, sockets, plugs, deployments and waiting values.
+
+        Raises:
+            Conflict: the new name is in use, or the processor does not exist any more.
+            Refused: it is a copy, or a network that the user cannot see uses it.
+        """
+        lock_desired_state(self.database)
+        copies = renamed_copies.copies(self.database, network, old, new)
+        renamed_copies.check(self.database, network, old, copies)
+        self._rename(network, old, new)
+        for copy in copies:
+            renamed_copies.follow(self.database, copy)
+            self._rename(copy.network, copy.old, copy.new)
+        for user in dict.fromkeys(copy.network for copy in copies):
+            embedded_networks.renew_copies(self.database, user)  # their other plugs
+
+    def _rename(self, network: str, old: str, new: str) -> None:
+        where = exactly(ProcessorRow, network=network)
+        found = flow_queries.processors(self.database, *where)
+        known = {f"{network}/{processor.name}" for processor in found}
+        _check_names(known, "processor", f"{network}/{old}", f"{network}/{new}")
+        renamed_links.rename(self.database, f"{network}/{old}.", f"{network}/{new}.")
+        plugs = flow_queries.plugs(self.database, PlugRow.network == network)
+        for processor in found:
+            changed = renamed_processor(with_own_steps(processor.spec, network), old, new)
+            self._processor(network, processor.spec, changed)
+        sockets = next(item.spec.sockets for item in found if item.name == old)
+        for socket in sockets:
+            values = {
+                "name": f"{new}.{socket.name}",
+                "queue": socket_queue(network, new, socket.name),
+            }
+            place = exactly(SocketRow, network=network, name=f"{old}.{socket.name}")
+            update(self.database, SocketRow, place, **values, **write_stamp(self.database))
+        _rename_values(self.database, f"{network}.{old}", f"{network}.{new}")
+        joins = waiting_for_all(processor.spec for processor in found)
+        names = {}
+        for plug in plugs:
+            changed_plug = renamed_plug(plug.spec, old, new)
+            name = kept_name(plug.spec, changed_plug, is_argument=plug.spec.target in joins)
+            changed_plug = structs.replace(changed_plug, name=name)
+            self._plug(network, plug.spec, changed_plug)
+            names[plug.name] = plug_name(changed_plug)
+        embedded_networks.follow_renaming(
+            self.database, f"{network}/{old}.", f"{network}/{new}.", names
+        )
+        self._follow_comments(network, old, new, names)
+        lock = exactly(ObjectLockRow, network=network, kind="processor", name=old)
+        update(self.database, ObjectLockRow, lock, name=new)
+        workers = exactly(WorkerRow, network=network, processor=old)
+        update(self.database, WorkerRow, workers, processor=new)
+        if sockets:  # the plugs of a network that is used as a processor keep their queues
+            self._announce("queue", f"{network}.{old}.", f"{network}.{new}.", network)
+        record(self.database, "processor", new, "renamed", f"formerly {old}", network)
+        bump_revision(self.database, network)
+
+    def _follow_comments(self, network: str, old: str, new: str, plugs: Mapping[str, str]) -> None:
+        where = exactly(NetworkRow, name=network)
+        for (comments,) in select(self.database, [NetworkRow.comments], *where):
+            if comments:
+                renamed = renamed_comments(comments, old, new, plugs)
+                update(self.database, NetworkRow, where, comments=renamed)
+
+    def _processor(self, network: str, spec: ProcessorSpec, changed: ProcessorSpec) -> None:
+        if changed == spec:
+            return
+        values: dict[str, Any] = {"spec": structs.replace(changed, sockets=())}
+        if changed.source != spec.source:
+            values["generation"] = ProcessorRow.generation + 1
+        if changed.name != spec.name:  # the database renames it in other tables, too
+            values["name"] = changed.name
+        where = exactly(ProcessorRow, network=network, name=spec.name)
+        update(self.database, ProcessorRow, where, **values, **write_stamp(self.database))
+
+    def _plug(self, network: str, spec: PlugSpec, changed: PlugSpec) -> None:
+        if changed == spec:
+            return
+        was, name = plug_name(spec), plug_name(changed)
+        values = {"name": name, "spec": changed, "queue": plug_queue(network, changed)}
+        where = exactly(PlugRow, network=network, name=was)
+        update(self.database, PlugRow, where, **values, **write_stamp(self.database))
+        if name != was and not leaves_network(spec):
+            self._announce("plug", was, name, network)
+
+    @writing
+    def network(self, old: str, new: str, secrets: Sequence[Secret]) -> None:
+        """Rename a network with everything in it.
+
+        `secrets` are those of the network, encrypted for the new name.
+
+        Raises:
+            Conflict: the new name is in use, the network does not exist any more, or a secret changed.
+            Refused: a network that the user cannot see uses it.
+        """
+        lock_desired_state(self.database)
+        names = {name for (name,) in select(self.database, [NetworkRow.name])}
+        _check_names(names, "network", old, new)
+        renamed_links.rename(self.database, f"{old}/", f"{new}/")
+        renamed_copies.rename_network(self.database, old, new)
+        embedded_networks.follow_renaming(self.database, f"{old}/", f"{new}/")
+        for processor in flow_queries.processors(
+            self.database, *exactly(ProcessorRow, network=old)
+        ):
+            self._processor(old, processor.spec, with_own_steps(processor.spec, old))
+        # The database renames it in the tables of its objects, too.
+        where = exactly(NetworkRow, name=old)
+        update(self.database, NetworkRow, where, name=new, **write_stamp(self.database))
+        for table in (SocketRow, PlugRow):
+            _rename_prefix(self.database, table.queue, old, new, table.network == new)
+        _rename_values(self.database, old, new)
+        for secret in secrets:
+            place = exactly(SecretRow, network=new, name=secret.name)
+            place.append(SecretRow.version == secret.version)
+            values = {"key_id": secret.key_id, "encrypted": secret.encrypted}
+            if not update(self.database, SecretRow, place, **values):
+                raise Conflict(f"secret {secret.name} was changed meanwhile", remedy="try again")
+        if count(self.database, SecretRow, SecretRow.network == new) != len(secrets):
+            raise Conflict("a secret was added meanwhile", remedy="try again")
+        follow_network(self.database, old, new)
+        self._announce("queue", f"{old}.", f"{new}.", new)
+        record(self.database, "network", new, "renamed", f"formerly {old}", new)
+        bump_revision(self.database, new)
+
+    @writing
+    def return_values(self, beginning: str) -> int:
+        """Send values back to their queues that were joined under a former name; return their number.
+
+        A worker stores such values until it has read the new name of its processor.
+        """
+        inside = (SlotRow.socket >= beginning) & (SlotRow.socket < f"{beginning[:-1]}/")
+        if not (found := held(self.database, inside)):
+            return 0
+        take(self.database, [call for call, _ in found])
+        inside = (GatheringRow.socket >= beginning) & (GatheringRow.socket < f"{beginning[:-1]}/")
+        delete(self.database, GatheringRow, inside)
+        put(self.database, [(slot.message.id, _to_queue(slot)) for _, slot in found])
+        return len(found)
+
+    def _announce(self, kind: str, old: str, new: str, network: str) -> None:
+        record(self.database, kind, old, RENAMING, new, network)
+
+
+def _to_queue(slot: Slot) -> Outgoing:
+    """Return the message of a value for the queue that it came from."""
+    plug, network = slot.message.plug, slot.socket.partition(".")[0]
+    return Outgoing(queue=f"{network}.{plug}" if plug else slot.socket, message=slot.message)
+
+
+def _check_names(known: set[str], kind: str, old: str, new: str) -> None:
+    if old not in known:
+        raise Conflict(f'{kind} "{old}" was deleted or renamed meanwhile', remedy="try again")
+    if new in known:
+        raise Conflict(f'{kind} "{new}" exists', remedy="choose another name")
+
+
+def _rename_values(database: Database, old: str, new: str) -> None:
+    """Rename the sockets of waiting values, and of fired due times."""
+    for table in (SlotRow, GatheringRow, FiringRow, FireRow):
+        _rename_prefix(database, table.socket, old, new)
+
+
+def _rename_prefix(database: Database, column: Any, old: str, new: str, *where: Any) -> None:
+    """Replace the beginning of names such as `shop.price.total`."""
+    inside = (column >= f"{old}.") & (column < f"{old}/")  # `.` is followed by `/`
+    changed = Value(new).concat(fn.SUBSTR(column, len(old) + 1))
+    database.change(column.model.update({column: changed}).where(inside, *where))

@@ -1,0 +1,1 @@
+"""Requests that one process stores for another, and their answers."""

@@ -1,0 +1,247 @@
+"""Run actions that change something: confirm, execute in a thread, report with the equivalent command."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+
+from flowctl.errors import FlowError
+from flowctl.model.cluster.journal import Entry
+from flowctl.render.basics.tones import Tone
+from flowctl.services.control import Control
+from flowctl.services.networks import undo
+from flowctl.tui.core import confirmation
+from flowctl.tui.core.actions import Action, Effect
+from flowctl.tui.core.background_reads import Link, Unexpected
+from flowctl.tui.core.confirmation import sentence
+from flowctl.tui.core.pending_changes import PendingChanges
+from flowctl.tui.core.screen_protocols import PartScreen
+from flowctl.tui.core.targets import Target
+from flowctl.tui.widgets.prompt import Question
+
+Order = tuple[Action, Target, str]
+"""An action, its target and its argument."""
+
+
+class ActionRunner:
+    """Runs actions that change something."""
+
+    def __init__(self, screen: PartScreen) -> None:
+        self._screen = screen
+        self.pending_changes = PendingChanges()
+        self._instead: Callable[[], None] | None = None
+
+    def start(self, action: Action) -> None:
+        """Run an action on the selection of the view."""
+        view = self._screen.view
+        self.start_with(action, view.targets(), view.hidden())
+
+    def start_with(
+        self,
+        action: Action,
+        targets: Sequence[Target],
+        hidden: Sequence[Target] = (),
+        argument: str = "",
+    ) -> None:
+        """Run an action on some targets, after a confirmation if it needs one."""
+        action_state = self._screen.action_state(targets, hidden)
+        if why := confirmation.refusal(action, action_state):
+            self._screen.show_message(why, Tone.WARN)
+            return
+        effect, chosen = action.effect, confirmation.fitting(action, targets)
+        assert effect is not None
+        if effect.argument and not argument:
+            self._screen.ask(
+                Question(
+                    sign=f"{effect.verb} {chosen[0].address} {effect.argument}: ",
+                    done=lambda text: self._decide(action, chosen, hidden, text.strip()),
+                    hint=confirmation.managed(action, chosen[0]),
+                )
+            )
+        else:
+            self._decide(action, chosen, hidden, argument)
+
+    def command(self, action: Action, targets: Sequence[Target], argument: str) -> None:
+        """Run an action that was typed as a command; its targets may be out of sight, so their age does not matter."""
+        if self._screen.cockpit.readonly:
+            self._screen.show_message("read-only mode: changes are disabled", Tone.WARN)
+        else:
+            self._decide(action, list(targets), (), argument)
+
+    def _decide(
+        self, action: Action, targets: list[Target], hidden: Sequence[Target], argument: str
+    ) -> None:
+        if action.effect and action.effect.argument and not argument:
+            self._screen.show_message("nothing was changed")
+            return
+        orders = [(action, target, argument) for target in targets]
+        if not (hidden or confirmation.asks(action, targets, argument)):
+            self.do(orders)
+            return
+        screen = self._screen
+        screen.confirm(
+            confirmation.question(action, targets, hidden, screen.cockpit.cluster),
+            lambda: self.do(orders),
+            confirmation.spelled(action, targets, screen.cockpit.guard),
+            commands=[*map(screen.in_shell, confirmation.commands(action, targets, argument))],
+        )
+
+    # Staging
+
+    def do_stage(self, step: int) -> None:
+        """Stage a higher or lower concurrency for the selection."""
+        screen, targets = self._screen, self._screen.view.targets()
+        action = screen.cockpit.registry["stage.more" if step > 0 else "stage.less"]
+        if why := confirmation.refusal(action, screen.action_state(targets, screen.view.hidden())):
+            screen.show_message(why, Tone.WARN)
+            return
+        known = [screen.stage.add(target, step) for target in confirmation.fitting(action, targets)]
+        if not any(known):
+            screen.show_message("the concurrency is not known yet", Tone.WARN)
+        screen.view.staged_changed()
+        screen.changed()
+
+    def apply_staged(self) -> None:
+        """Apply staged concurrency; to 0 only after a confirmation. Refused changes stay staged."""
+        screen, action = self._screen, self._screen.cockpit.registry["processor.scale"]
+        targets = [change.target for change in screen.stage.all()]
+        if why := confirmation.refusal(action, screen.action_state(targets, ())):
+            screen.show_message(why, Tone.WARN)
+            return
+        staged = screen.stage.take()
+        screen.view.staged_changed()
+        screen.changed()
+        orders = [(action, change.target, str(change.wanted)) for change in staged]
+        if ended := [change.target for change in staged if change.wanted == 0]:
+            asked = confirmation.question(action, ended, (), screen.cockpit.cluster)
+            command = screen.in_shell(confirmation.commands(action, ended, "0")[0])
+            screen.confirm(asked, lambda: self.do(orders), screen.cockpit.guard, commands=[command])
+        else:
+            self.do(orders)
+
+    # Undo
+
+    def undo_with(self, act: Callable[[], None]) -> None:
+        """Let the next undo run a function, unless a change comes first: the last thing done was no change."""
+        self._instead = act
+
+    def do_undo(self) -> None:
+        """Undo the user's last change."""
+        act, self._instead = self._instead, None
+        if act:
+            act()
+        else:
+            self._reverse("undo", undo.due, undo.take_back)
+
+    def do_redo(self) -> None:
+        """Redo what was undone last."""
+        self._reverse("redo", undo.due_again, lambda control, _entries: undo.redo(control))
+
+    def _reverse(
+        self,
+        verb: str,
+        find: Callable[[Control], undo.Due],
+        act: Callable[[Control, Sequence[Entry]], Sequence[Entry]],
+    ) -> None:
+        """Reverse a change made in this session at once, and any other after a confirmation."""
+        screen, command = self._screen, f"flowctl {verb}"
+
+        def job(control: Control) -> None:
+            found = find(control.acting("ui", command))
+
+            def go() -> None:
+                self.shift(command, lambda control: act(control, found.entries))
+
+            here = found.made.face == "ui" and found.made.at >= screen.cockpit.begun
+            asked = confirmation.reversal(verb, found, control.clock.now())
+            guard = screen.cockpit.guard
+            then = go if here and not found.over else lambda: screen.confirm(asked, go, guard)
+            screen.call_later(then)
+
+        if screen.cockpit.readonly:
+            screen.show_message("read-only mode: changes are disabled", Tone.WARN)
+        elif screen.view.link() is Link.LOST:
+            # It would wait for the answer, and happen when nobody thinks of it any more.
+            screen.show_message(
+                f"disconnected: {verb} is disabled until the connection is back", Tone.WARN
+            )
+        else:
+            screen.threads.submit(job, self._unable)
+
+    def shift(self, command: str, act: Callable[[Control], Sequence[Entry]]) -> None:
+        """Undo or redo changes in a thread."""
+        if self._screen.cockpit.readonly:
+            self._screen.show_message("read-only mode: changes are disabled", Tone.WARN)
+            return
+
+        def job(control: Control) -> str:
+            done = act(control)
+            return "; ".join(f"{entry.action} {' '.join(entry.objects)}" for entry in done)
+
+        lead = "redone: " if command.startswith("flowctl redo") else "undone: "
+        self.carry_out(lambda control: lead + job(control), command)
+
+    # Doing
+
+    def carry_out(self, act: Callable[[Control], str], command: str) -> None:
+        """Run a function in a thread and report its result."""
+        self._begin(self._told(act, command), command)
+
+    def _begin(self, job: Callable[[Control], None], command: str) -> None:
+        """Run a change in a thread; it is pending until it returns."""
+        screen, self._instead = self._screen, None
+        number = self.pending_changes.begin(command, screen.now())
+
+        def whole(control: Control) -> None:
+            job(control)
+            end()
+
+        def on_error(error: FlowError) -> None:
+            self._screen.report(f"not done: {sentence(error)}", Tone.BAD, command)
+            end()
+
+        def end() -> None:
+            self.pending_changes.end(number)
+            screen.call_later(screen.changed)
+
+        screen.threads.submit(whole, on_error)
+
+    def do(self, orders: Sequence[Order]) -> None:
+        """Run the orders in a thread, one after the other; one undo reverses all."""
+        written = [
+            action.effect.command(target, argument)
+            for action, target, argument in orders
+            if action.effect
+        ]
+        whole = "; ".join(written)
+
+        def job(control: Control) -> None:
+            acting = control.acting("ui", whole)
+            for (action, target, argument), command in zip(orders, written, strict=True):
+                assert action.effect is not None
+                act = partial(_act, action.effect, target, argument)
+                self._say(acting, act, command, whole=action.effect.whole)
+
+        self._begin(job, whole)
+
+    def _told(self, act: Callable[[Control], str], command: str) -> Callable[[Control], None]:
+        return lambda control: self._say(control.acting("ui", command), act, command)
+
+    def _unable(self, error: FlowError) -> None:
+        self._screen.report(sentence(error), Tone.BAD)
+
+    def _say(
+        self, control: Control, act: Callable[[Control], str], command: str, *, whole: bool = False
+    ) -> None:
+        """Run a function and report its result."""
+        try:
+            said, tone = act(control), Tone.GOOD
+        except FlowError as error:
+            said, tone = confirmation.failure(error, whole=whole), Tone.BAD
+        except Exception as error:  # noqa: BLE001 - an act that fails must not end the cockpit
+            said, tone = sentence(Unexpected(error)), Tone.BAD
+        self._screen.report(said, tone, command)
+
+
+def _act(effect: Effect, target: Target, argument: str, control: Control) -> str:
+    return effect.act(control, target, argument)

@@ -1,0 +1,299 @@
+"""Run commands typed after `:`; other commands of flowctl run in a process, and a view shows their output."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+
+from flowctl.errors import Denied, FlowError, InvalidInput
+from flowctl.presenters.kinds import names as names_of
+from flowctl.render.basics.tones import Tone
+from flowctl.services.access import contexts
+from flowctl.services.control import Control
+from flowctl.text.formatting import with_article
+from flowctl.tui.commands import commands, exporting, menu, switch_context
+from flowctl.tui.commands.action_runner import ActionRunner
+from flowctl.tui.commands.helping import every_key, object_options, option_lines
+from flowctl.tui.commands.navigation import Navigation
+from flowctl.tui.core import keymap
+from flowctl.tui.core.actions import Action
+from flowctl.tui.core.programs import Execution, shell
+from flowctl.tui.core.screen_protocols import CommandScreen
+from flowctl.tui.core.targets import Target, line
+from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.widgets.panels import Chooser, TextSheet
+from flowctl.tui.widgets.prompt import Question
+from flowctl.tui.widgets.themes import THEMES
+
+NAMED = ("network", "processor", "socket", "plug", "queue", "agent", "worker", "task")
+"""Kinds whose names are completed."""
+
+
+class Names(Mapping[str, Iterable[str]]):
+    """Names of objects for completion, by kind."""
+
+    def __init__(self) -> None:
+        self._known: dict[str, list[str]] = {kind: [] for kind in (*NAMED, "context")}
+        self._known["theme"] = list(THEMES)
+
+    def __getitem__(self, kind: str) -> Iterable[str]:
+        """Return the names of a kind."""
+        return self._known[kind]
+
+    def __iter__(self) -> Iterator[str]:
+        """Iterate over the kinds."""
+        return iter(self._known)
+
+    def __len__(self) -> int:
+        """Return the number of kinds."""
+        return len(self._known)
+
+    def of(self, kind: str) -> list[str]:
+        """Return the names of a kind."""
+        return self._known[kind]
+
+    def read(self, control: Control) -> None:
+        """Read all names; keep the former ones if that fails."""
+        try:
+            self._known["context"] = [] if control.token else contexts.names(control.settings)
+            for kind in NAMED:
+                with suppress(Denied):  # names that the user may not see
+                    self._known[kind] = names_of(control, kind)
+        except FlowError:
+            return
+
+
+class CommandLine:
+    """Runs commands, and opens the menus from which they can be chosen."""
+
+    def __init__(
+        self, screen: CommandScreen, navigation: Navigation, action_runner: ActionRunner
+    ) -> None:
+        self._screen, self._navigation, self._action_runner = screen, navigation, action_runner
+        self._names = Names()
+
+    @property
+    def words(self) -> commands.Words:
+        """All words that a command may begin with."""
+        cockpit = self._screen.cockpit
+        views = {
+            word: name
+            for name, view in cockpit.views.items()
+            if not view.needs
+            for word in (name, *view.also)
+        }
+        verbs: dict[str, frozenset[str]] = {}
+        for action in cockpit.registry:
+            if action.effect:
+                verb = action.effect.verb
+                verbs[verb] = verbs.get(verb, frozenset()) | action.kinds
+        return commands.Words(
+            views=views,
+            looks=frozenset(n for n, view in cockpit.views.items() if view.needs or view.takes),
+            verbs=verbs,
+            shell=frozenset(cockpit.shell),
+        )
+
+    def forget(self) -> None:
+        """Discard the names of the former cluster."""
+        self._names = Names()
+
+    def _read_names(self) -> None:
+        """Read the names of objects in a thread, and show them in the open panel."""
+
+        def job(control: Control) -> None:
+            self._names.read(control)
+            self._screen.call_later(redraw)
+
+        def redraw() -> None:
+            if (panel := self._screen.panel) is not None:
+                panel.draw()
+
+        self._screen.threads.submit(job)
+
+    def do_menu(self) -> None:
+        """Open the menu."""
+        self._screen.open_panel(menu.Menu(self._screen))
+
+    def do_palette(self) -> None:
+        """Open the list of all actions and views."""
+        self._screen.open_panel(Chooser("Actions", lambda text: option_lines(self._screen, text)))
+
+    def do_actions(self) -> None:
+        """Open the list of the actions of the selected object."""
+        if object_options(self._screen, ""):
+            self._screen.open_panel(menu.ObjectMenu(self._screen))
+        else:
+            self._screen.show_message("nothing is selected", Tone.WARN)
+
+    def do_context(self) -> None:
+        """Let the user choose the cluster, or one of the networks, to show."""
+        self._read_names()
+        switch_context.choose(self._screen, lambda: self._names.of("network"))
+
+    def do_export(self) -> None:
+        """Write the view to a file."""
+        self._write_to("")
+
+    def do_prompt(self) -> None:
+        """Open the prompt for a command."""
+        screen, words = self._screen, self.words
+        self._read_names()
+        screen.ask(
+            Question(
+                sign=":",
+                done=self.run,
+                complete=lambda text: commands.complete(text, words, self._names),
+                hint="queues /dead   scale parse=4   describe proc/parse   any flowctl command",
+            )
+        )
+
+    def run(self, text: str, *, reopened: bool = False) -> None:
+        """Run a command; if `reopened`, open only its view."""
+        text = text.strip().removeprefix(":")
+
+        def act() -> None:
+            meaning = commands.parse(text, self.words, self._names)
+            if reopened and commands.is_act(meaning):
+                self._screen.show_message(f"not run again: {text}", Tone.WARN)
+            elif not (
+                commands.needs_cursor(meaning) and self._screen.typeahead.defer(f":{text}", again)
+            ):
+                self._carry_out(meaning)
+
+        again = partial(self._attempt, act)
+
+        if text:
+            self._attempt(act)
+
+    def _attempt(self, act: Callable[[], None]) -> None:
+        try:
+            act()
+        except FlowError as error:
+            self._screen.show_message(f"{error.message}; {error.remedy}".rstrip("; "), Tone.WARN)
+
+    def _carry_out(self, meaning: commands.Meaning) -> None:
+        navigation = self._navigation
+        match meaning:
+            case commands.Open(view, wanted, network):
+                if network:
+                    self._screen.network = "" if network == "all" else network
+                navigation.go(ViewPlace(view, filter=wanted))
+            case commands.Look(view, _, ""):
+                navigation.do_open(view)
+            case commands.Look(view, kind, name):
+                navigation.go(ViewPlace(view, self._target(kind, name)), inside=True)
+            case commands.Change():
+                self._change(meaning)
+            case commands.CockpitCommand(word, rest):
+                self._own(word, rest)
+            case commands.Shell(words):
+                self._execute(words)
+
+    def _execute(self, words: Sequence[str]) -> None:
+        """Run a command of flowctl and show its output."""
+        cockpit = self._screen.cockpit
+        cockpit.refuse_remote(f"flowctl {words[0]}")
+        work = partial(
+            shell, cockpit.settings, words, readonly=cockpit.readonly,
+            width=self._screen.size.width, in_shell=self._screen.in_shell(line("flowctl", *words)),
+        )  # fmt: skip
+        place = ViewPlace(
+            "output", Target("command", shlex.join(words)),
+            execution=Execution(work, cockpit.clock.now),
+        )  # fmt: skip
+        self._navigation.go(place, inside=True)
+
+    def _target(self, kind: str, name: str) -> Target:
+        network, slash, own = name.rpartition("/")
+        return Target(kind, own if slash else name, network or self._screen.network)
+
+    def _change(self, change: commands.Change) -> None:
+        screen = self._screen
+        known = [a for a in screen.cockpit.registry if a.effect and a.effect.verb == change.verb]
+        if not change.names:
+            here = screen.view.target()
+            fitting = [a for a in known if here and a.applies(here.kind)]
+            if not fitting:
+                raise InvalidInput(f"{change.verb}: no object given", remedy=f"{change.verb} NAME")
+            self._action_runner.start(fitting[0])
+            return
+        for kind, _name in change.names:
+            fitting = [a for a in known if not kind or a.applies(kind)]
+            if not fitting:
+                raise InvalidInput(f"{change.verb} does not apply to {with_article(kind)}")
+        kinds = {kind for kind, _ in change.names if kind}
+        action = next(a for a in known if not kinds or a.applies(next(iter(kinds))))
+        targets = [
+            self._target(kind or self._kind(action, name), name) for kind, name in change.names
+        ]
+        self._action_runner.command(action, targets, change.argument)
+
+    def _kind(self, action: Action, name: str) -> str:
+        """Return the kind of an object given by its name only."""
+        kinds = sorted(action.kinds)
+        known = [kind for kind in kinds if name in self._names.get(kind, ())]
+        return known[0] if known else "socket" if "socket" in kinds else kinds[0]
+
+    def _own(self, word: str, rest: str) -> None:
+        navigation = self._navigation
+        {
+            "quit": self._screen.app.exit if rest == commands.NOW else navigation.do_end,
+            "help": navigation.do_help,
+            "messages": navigation.do_messages,
+            "ctx": lambda: self._context(rest),
+            "theme": lambda: self._theme(rest),
+            "readonly": self._only_look,
+            "reload": self._reload,
+            "write": lambda: self._write_to(rest),
+            "keymap": self._tell_keymap,
+        }[word]()
+
+    def _only_look(self) -> None:
+        self._screen.cockpit.session_readonly = True
+        self._screen.show_message("read-only mode is on until you quit")
+
+    def _reload(self) -> None:
+        screen = self._screen
+        screen.cockpit.reload()
+        screen.view.apply_user_config()
+        screen.show_message(
+            f"keys, columns and plugins reloaded from {screen.cockpit.folder}", Tone.GOOD
+        )
+
+    def _tell_keymap(self) -> None:
+        cockpit = self._screen.cockpit
+        lines = every_key(cockpit.registry, cockpit.keymap, cockpit.folder / keymap.FILE)
+        self._screen.open_panel(TextSheet("All actions with their IDs and keys", lines))
+
+    def _context(self, name: str) -> None:
+        if name:
+            switch_context.move(self._screen, name)
+        else:
+            self.do_context()
+
+    def _write_to(self, name: str) -> None:
+        """Write the view to a file; ask for the name if it is empty."""
+        if name:
+            # The prompt is still on the screen, and must not be in the picture.
+            self._screen.call_after_refresh(self._attempt, partial(self._write, name))
+            return
+
+        def done(text: str) -> None:
+            if text.strip():
+                self.run(f"write {text}")
+
+        hint = "file name with the extension csv, json, txt, ansi or svg"
+        self._screen.ask(Question(sign="write to: ", done=done, hint=hint))
+
+    def _write(self, name: str) -> None:
+        self._screen.cockpit.refuse_remote("writing files")
+        file = exporting.export(self._screen.app.screen, self._screen.view, name)
+        self._screen.show_message(f"written: {file}", Tone.GOOD)
+
+    def _theme(self, name: str) -> None:
+        if name not in THEMES:
+            raise InvalidInput(f'unknown theme "{name}"', remedy=", ".join(THEMES))
+        self._screen.cockpit.set_theme(name)

@@ -1,0 +1,291 @@
+"""Parse lines typed after `:`. Pure.
+
+A command line of `flowctl` has the same effect as in a shell. The name of a view opens the view; a network
+and a `/filter` may follow. If a view and a command have the same name, the arguments decide, see `_is_shell`.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import takewhile
+
+from flowctl.errors import InvalidInput
+from flowctl.model.networks.naming import nearest
+from flowctl.render.basics.kinds import KINDS, is_kind, kind_of
+
+
+@dataclass(frozen=True)
+class Open:
+    """Go to a view."""
+
+    view: str
+    filter: str = ""
+    network: str = ""
+
+
+@dataclass(frozen=True)
+class Look:
+    """Open a view about one object; no name means the one under the cursor."""
+
+    view: str
+    kind: str
+    name: str
+
+
+@dataclass(frozen=True)
+class Change:
+    """Change objects; without names, the selected ones."""
+
+    verb: str
+    names: tuple[tuple[str, str], ...] = ()
+    """Pairs of kind (which may be empty) and name."""
+    argument: str = ""
+
+
+@dataclass(frozen=True)
+class CockpitCommand:
+    """A command of the cockpit itself."""
+
+    word: str
+    rest: str = ""
+
+
+@dataclass(frozen=True)
+class Shell:
+    """A command of flowctl: it runs once, and its output is shown."""
+
+    words: tuple[str, ...]
+
+
+Meaning = Open | Look | Change | CockpitCommand | Shell
+OF_ONE_KIND = {"ctx": "context", "theme": "theme"}
+"""Commands that take one name, and its kind."""
+NOW = "!"
+"""Argument of `quit`: do not ask for confirmation."""
+OWN = ("quit", "help", "messages", "theme", "ctx", "keymap", "readonly", "reload", "write")
+NEED_TERMINAL = frozenset({"run", "ui"})
+"""Commands of flowctl that cannot run inside the cockpit."""
+SUBCOMMANDS = {
+    "agent": frozenset({"drain", "resume", "stop", "rm"}),
+    "alerts": frozenset({"ls", "rules", "set"}),
+    "errors": frozenset({"ls", "show", "retry", "rm"}),
+    "host": frozenset({"install", "upgrade", "status", "remove", "passwd"}),
+    "queue": frozenset({"ls", "peek", "purge", "rm", "trash", "retry", "move"}),
+    "schedule": frozenset({"ls", "set", "rm", "pause", "resume", "fire", "backfill"}),
+    "task": frozenset({"ls", "functions", "code", "edit"}),
+}
+"""The subcommands of those commands that share their name with a view."""
+COMMANDS_WITH_ARGUMENTS = frozenset({"call", "copy", "rename", "restore", "top"})
+"""Commands whose arguments are never a network."""
+_WITH_DATA = re.compile(
+    r"""((?:call|send)\s+(?:'[^']*'|"[^"]*"|[^\s'"-]\S*))\s+([{\["].*)""", re.DOTALL
+)
+"""`call` or `send` with a socket, and the JSON after it."""
+_NETWORK = re.compile(r"[A-Za-z][\w-]*")
+NO_NAMES: Mapping[str, Iterable[str]] = {}
+
+
+@dataclass(frozen=True)
+class Words:
+    """All words that a command may begin with."""
+
+    views: Mapping[str, str]
+    """Each word for a view to the view."""
+    looks: frozenset[str]
+    """Views that are or can be about one object, such as `describe` and `logs`."""
+    verbs: Mapping[str, frozenset[str]]
+    """Verbs of changes, each with the kinds that the cockpit can do it to."""
+    shell: frozenset[str]
+    """Commands of flowctl."""
+
+    @property
+    def all(self) -> list[str]:
+        """Return all words, sorted."""
+        return sorted({*self.views, *self.looks, *self.verbs, *OWN, *self.shell})
+
+
+def is_act(meaning: Meaning) -> bool:
+    """Return whether a line changes more than what the screen shows."""
+    writes = isinstance(meaning, CockpitCommand) and meaning.word == "write"
+    return writes or isinstance(meaning, Change | Shell)
+
+
+def needs_cursor(meaning: Meaning) -> bool:
+    """Return whether a line is about the object under the cursor."""
+    if isinstance(meaning, Look):
+        return not meaning.name
+    return isinstance(meaning, Change) and not meaning.names
+
+
+def parse(text: str, words: Words, names: Mapping[str, Iterable[str]] = NO_NAMES) -> Meaning:
+    """Read a line; `names` are those of objects, by kind, as far as they are known.
+
+    Raises:
+        InvalidInput: the line is not valid; the message offers the nearest word.
+    """
+    text = text.strip()
+    head, _, rest = text.partition(" ")
+    rest = rest.strip()
+    view = words.views.get(KINDS[kind_of(head)][0] if is_kind(head) else head)
+    if head in NEED_TERMINAL and (rest or not view):
+        raise InvalidInput(f"{head} cannot run in the cockpit", remedy=f"flowctl {head} in a shell")
+    if head in words.shell and _is_shell(head, rest):
+        return Shell(_split(text))
+    if view and not (head in words.looks and _is_object(rest)):
+        return _named(view, rest, names) if view in ("logs", "errors") else _open(view, rest)
+    return _act(text, head, rest, words)
+
+
+def _act(text: str, head: str, rest: str, words: Words) -> Meaning:
+    """Read a line that does not open a view by its name."""
+    if head in ("q!", "exit"):
+        return CockpitCommand("quit", NOW if head == "q!" else rest)
+    if head in OWN:
+        return CockpitCommand(head, rest)
+    if head in words.looks:
+        return _look(head, rest)
+    if head in words.verbs:
+        return _change(text, words)
+    if head in words.shell:
+        return Shell(_split(text))
+    near = nearest(head, words.all)
+    hint = f' (did you mean "{near}"?)' if near else ""
+    raise InvalidInput(f'unknown command "{head}"{hint}', remedy="? shows the keys")
+
+
+def _is_shell(head: str, rest: str) -> bool:
+    """Return whether a line is a command of `flowctl`, although a view has the same name."""
+    arguments = list(takewhile(lambda word: not word.startswith("/"), rest.split()))
+    if not arguments:
+        return head == "version"  # `:versions` opens the view
+    first = arguments[0]
+    if any(word.startswith("-") for word in arguments) or first in SUBCOMMANDS.get(head, ()):
+        return True
+    if head == "history":
+        return first.isdigit()
+    if head == "events":
+        return is_kind(first) and len(arguments) == 1
+    return head in COMMANDS_WITH_ARGUMENTS
+
+
+def _split(text: str) -> tuple[str, ...]:
+    """Split a line as a shell does, except that JSON after a socket needs no quotes."""
+    if found := _WITH_DATA.fullmatch(text):
+        before, data = found.groups()
+        if end := _end_of_json(data):
+            return (*_split(before), data[:end], *_split(data[end:]))
+    try:
+        return tuple(shlex.split(text))
+    except ValueError as error:
+        raise InvalidInput(f"{text}: {error}") from error
+
+
+def _end_of_json(text: str) -> int:
+    """Return where the JSON at the start of a text ends; 0 if the text is quoted for a shell."""
+    try:
+        value, end = json.JSONDecoder().raw_decode(text)
+    except ValueError:
+        return 0 if text.startswith('"') else len(text)  # the command reports the error
+    if isinstance(value, str) and (end < len(text) or value.startswith(("{", "["))):
+        return 0  # such as "two words" --text, or "{\"id\": 1}"
+    return end
+
+
+def _open(view: str, rest: str) -> Open:
+    network, slash, wanted = rest.partition("/")
+    network = network.strip()
+    if network and not _NETWORK.fullmatch(network):
+        raise InvalidInput(
+            f'invalid network name "{network}"', remedy=f"{view} [NETWORK] [/FILTER]"
+        )
+    return Open(view, wanted if slash else "", network)
+
+
+def _named(view: str, rest: str, names: Mapping[str, Iterable[str]]) -> Meaning:
+    """Parse the arguments of `logs` and `errors`: a network, as for any view, or names, as in `flowctl`."""
+    networks = names.get("network", ())
+    if not (rest and networks) or "/" in rest or rest in ("all", *networks):
+        return _open(view, rest)
+    for kind in ("processor", "socket", "worker"):
+        if view == "logs" and rest in names.get(kind, ()):
+            return Look(view, kind, rest)
+    return Shell((view, *_split(rest)))
+
+
+def _is_object(rest: str) -> bool:
+    kind, slash, name = rest.replace(" ", "/", 1).partition("/")
+    return bool(slash and name) and is_kind(kind)
+
+
+def _look(view: str, rest: str) -> Meaning:
+    if not rest:
+        return Look(view, "", "")
+    if view == "trace" and not _is_object(rest):
+        return Look(view, "run", rest)
+    kind, slash, name = rest.replace(" ", "/", 1).partition("/")
+    if not slash:
+        raise InvalidInput(f"{view} needs a kind and a name", remedy=f"{view} KIND/NAME")
+    return Look(view, kind_of(kind), name.strip())
+
+
+_REQUESTS = frozenset({"start", "stop", "pause", "resume", "restart"})
+"""Commands that take processors, or `network` and names; in `net/price` they read a processor."""
+
+
+def _change(text: str, words: Words) -> Meaning:
+    """Parse a change; return a command of `flowctl` if the cockpit cannot make it in one step."""
+    verb, *given = _split(text)
+    if verb in _REQUESTS and given and given[0] != "network":
+        heads = {word.partition("/")[0] for word in given}
+        has_network = any(is_kind(head) and kind_of(head) == "network" for head in heads)
+        if has_network or "processor" not in words.verbs[verb]:
+            return Shell(_split(text))
+    if len(given) > 1 and is_kind(given[0]):
+        given = [f"{given[0]}/{word}" for word in given[1:]]
+    amounts, names = set[str](), []
+    for word in given:
+        name, equals, value = word.partition("=")
+        amounts.add(value if equals else "")
+        head, slash, tail = name.partition("/")
+        names.append((kind_of(head), tail) if slash and is_kind(head) else ("", name))
+    kinds = {kind for kind, _ in names if kind}
+    if verb in words.shell and (kinds - words.verbs[verb] or len(kinds) > 1 or len(amounts) > 1):
+        return Shell(_split(text))
+    if len(amounts) > 1:
+        raise InvalidInput(
+            f"{verb} takes one value for all names", remedy="enter one command for each value"
+        )
+    return Change(verb, tuple(names), "".join(amounts))
+
+
+def complete(
+    text: str, words: Words, names: Mapping[str, Iterable[str]], limit: int = 50
+) -> Sequence[str]:
+    """Return the completions of a line; `names` are those of objects, by kind."""
+    head, space, rest = text.partition(" ")
+    if not space:
+        return [word for word in words.all if word.startswith(head) and word != head][:limit]
+    listed = head in words.views or (is_kind(head) and KINDS[kind_of(head)][0] in words.views)
+    chosen = " " in rest and rest.split()[0] in SUBCOMMANDS.get(head, ())
+    if listed and not chosen and head not in words.looks | COMMANDS_WITH_ARGUMENTS:
+        known = sorted([*names.get("network", ()), *SUBCOMMANDS.get(head, ()), "all"])
+        return [f"{head} {name}" for name in known if name.startswith(rest) and name != rest]
+    before, _, last = rest.rpartition(" ")
+    stem = f"{head} {before} " if before else f"{head} "
+    kinds = [OF_ONE_KIND[head]] if head in OF_ONE_KIND else _kinds(last, names)
+    known = [name for kind in kinds for name in names.get(kind, ())]
+    prefix, _, part = last.rpartition("/") if "/" in last else ("", "", last)
+    lead = f"{prefix}/" if prefix else ""
+    found = [f"{stem}{lead}{name}" for name in known if name.startswith(part) and name != part]
+    return sorted(set(found))[:limit]
+
+
+def _kinds(word: str, names: Mapping[str, Iterable[str]]) -> list[str]:
+    head, slash, _ = word.partition("/")
+    if slash and is_kind(head):
+        return [kind_of(head)] if kind_of(head) in names else []
+    return [kind for kind in names if kind not in ("context", "theme")]

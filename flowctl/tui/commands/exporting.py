@@ -1,0 +1,85 @@
+"""`:write FILE`: save a listing as csv or json, or the screen as txt, ansi or svg."""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import msgspec
+from rich.console import Console
+from rich.segment import Segments
+from textual.screen import Screen
+
+from flowctl.errors import InvalidInput
+from flowctl.model.synonyms import OLDER
+from flowctl.portable import tables
+from flowctl.render.basics.table import VERSION, builtin
+from flowctl.tui.core.listview import ListView
+from flowctl.tui.core.saving import save
+from flowctl.tui.core.view import View
+from flowctl.tui.widgets.compositor_patch import cells, settle
+from flowctl.tui.widgets.grid import Grid
+
+
+def export(screen: Screen[Any], view: View, name: str) -> Path:
+    """Write the view to a new file, in the format of its extension; return its path.
+
+    Raises:
+        InvalidInput: the view does not support this format, or the file cannot be created.
+    """
+    settle(screen)
+    suffix = Path(name).suffix
+    if listed := _LISTINGS.get(suffix):
+        text = listed(_listing(view))
+    elif painted := _PICTURES.get(suffix):
+        text = painted(screen)
+    else:
+        known = ", ".join([*_LISTINGS, *_PICTURES])
+        raise InvalidInput(f'"{name}" has no known extension', remedy=f"end it with {known}")
+    return save(name, text)
+
+
+def _listing(view: View) -> Grid:
+    if not isinstance(view, ListView):
+        raise InvalidInput(f"{view.word} is not a list", remedy="write it as txt, ansi or svg")
+    return view.grid
+
+
+def _csv(grid: Grid) -> str:
+    """Return the visible rows with the values of `-o json`."""
+    columns = [column.key for column in grid.board.columns if column.key]
+    keys = [key for name in columns for key in (OLDER.get(name, name), name)]
+    keys = list(dict.fromkeys(keys))
+    documents = (builtin(row.document) for row in grid.rows)
+    return tables.header(keys) + tables.rows(documents, keys)
+
+
+def _json(grid: Grid) -> str:
+    items = [row.document for row in grid.rows]
+    document = {"version": VERSION, "kind": grid.board.kind, "items": items}
+    return msgspec.json.format(msgspec.json.encode(document), indent=2).decode() + "\n"
+
+
+def _text(screen: Screen[Any]) -> str:
+    return "".join("".join(part.text for part in row).rstrip() + "\n" for row in cells(screen))
+
+
+def _ansi(screen: Screen[Any]) -> str:
+    out = io.StringIO()
+    console = Console(
+        file=out, force_terminal=True, color_system="truecolor", width=screen.size.width + 1,
+        legacy_windows=False,
+    )  # fmt: skip
+    for row in cells(screen):
+        console.print(Segments(row))
+    return out.getvalue()
+
+
+def _svg(screen: Screen[Any]) -> str:
+    return screen.app.export_screenshot(title="flowctl")
+
+
+_LISTINGS: dict[str, Callable[[Grid], str]] = {".csv": _csv, ".json": _json}
+_PICTURES: dict[str, Callable[[Screen[Any]], str]] = {".txt": _text, ".ansi": _ansi, ".svg": _svg}

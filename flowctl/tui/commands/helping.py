@@ -1,0 +1,189 @@
+"""The help and the command palette, generated from the registry of actions with their current keys."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
+from itertools import groupby
+from pathlib import Path
+
+from flowctl.render.basics.filters import parse
+from flowctl.render.basics.lines import Line, line
+from flowctl.render.basics.tones import Tone
+from flowctl.services.operations import Danger
+from flowctl.text.formatting import with_article
+from flowctl.tui.core.actions import Action, Group
+from flowctl.tui.core.keymap import Keymap, written
+from flowctl.tui.core.screen_protocols import PartScreen
+from flowctl.tui.core.targets import Target
+from flowctl.tui.core.view import View
+from flowctl.tui.core.view_history import ViewPlace
+
+_ORDER = (
+    "Inspect",
+    "Change",
+    "Plugins",
+    "Graph",
+    "Logs",
+    "Text",
+    "Move",
+    "Filter and sort",
+    "Mark",
+)
+
+
+def help_lines(
+    actions: Sequence[Action], keymap: Keymap, view: View, *, readonly: bool = False
+) -> list[Line]:
+    """Return the keys of a view by section; disabled actions are dimmed, with the reason."""
+
+    def rank(action: Action) -> tuple[int, str]:
+        group = str(action.group)
+        return (_ORDER.index(group) if group in _ORDER else len(_ORDER), group)
+
+    keymap = keymap.among(actions)
+    found = [line((view.words, Tone.STRONG)), line("")]
+    if view.signs:
+        signs = (line(f"  {sign:<16} ", meaning) for sign, meaning in view.signs)
+        found += [line(("Symbols", Tone.HEAD)), *signs, line("")]
+    for group, members in groupby(sorted(actions, key=rank), key=lambda a: a.group):
+        refused = readonly and group is Group.CHANGE
+        why = "  read-only mode: changes are disabled" if refused else ""
+        found.append(line((str(group), Tone.HEAD), (why, Tone.WARN)))
+        for action in members:
+            if keys := keymap.of(action):
+                shown = "  ".join(written(key) for key in keys)
+                tone = Tone.WARN if action.danger >= Danger.MODERATE else Tone.PLAIN
+                under = Tone.DIM if refused else Tone.PLAIN
+                told = (action.words, Tone.DIM if refused else tone)
+                found.append(line((f"  {shown:<16} ", under), told))
+        found.append(line(""))
+    found += [line(text) for text in _FOOT]
+    return found
+
+
+def every_key(actions: Iterable[Action], keymap: Keymap, file: Path) -> list[Line]:
+    """Return all actions with their IDs and current keys, as needed for `keymap.toml`."""
+    known = sorted(actions, key=lambda action: action.id)
+    room = max(len(action.id) for action in known)
+    rows = [
+        line(
+            (f"{action.id:<{room}}  ", Tone.NAME),
+            (f"{'  '.join(map(written, keymap.of(action))) or '-':<14}  ", Tone.HEAD),
+            action.words,
+        )
+        for action in known
+    ]
+    told = line(
+        f"Change keys in {file} under [keys], for example", ('  "look.logs" = ["L"]', Tone.NOTE)
+    )
+    return [
+        told,
+        line("Actions that change objects accept only certain keys. :reload reads the file again."),
+        line(""),
+        *rows,
+    ]
+
+
+_PLACES = {
+    "list": "lists", "text": "texts", "outline": "trees", "picture": "graphs",
+    "object": "lists and graphs", "pick": "lists and graphs",
+}  # fmt: skip
+"""The names of scopes that are no views."""
+_MOVING = frozenset({"global", "picture"})
+"""Scopes whose actions concern the view, not the selected object."""
+
+
+def no_use(
+    key: str, actions: Sequence[Action], scopes: frozenset[str], target: Target | None
+) -> str:
+    """Return why a key has no effect here; `actions` are all actions with this key."""
+    shown = written(key)
+    if here := [action for action in actions if action.scope in scopes]:
+        kinds = ", ".join(sorted({kind for action in here for kind in action.kinds}))
+        whom = f"on {with_article(target.kind)}" if target else "without a selection"
+        return f"{shown} does nothing {whom}; on {with_article(kinds)}: {here[0].words}"
+    if actions:
+        places = dict.fromkeys(_PLACES.get(action.scope, action.scope) for action in actions)
+        return f"{shown} does nothing here; in {', '.join(places)}: {actions[0].words}"
+    return f"{shown} does nothing; ? shows the keys"
+
+
+_FOOT = (
+    "Filter: text (regex)  !not  ~fuzzy  key=value  ready>1k  \"two words\"",
+    "Mouse: click titles to sort, double-click to open, right-click for all actions",
+    "of an object, Shift+drag to select text.",
+    "Configuration: keymap.toml (keys), views.toml (columns), plugins.toml (own",
+    "actions). :keymap shows their folder, :reload reads them again.",
+)  # fmt: skip
+
+Option = tuple[Line, Callable[[], None]]
+
+
+def option_lines(screen: PartScreen, text: str) -> list[Option]:
+    """Return the entries of the palette that match a text: available actions and all views."""
+    return sifted([*_actions(screen, screen.active()), *view_options(screen)], text)
+
+
+def sifted(options: list[Option], text: str) -> list[Option]:
+    """Return the matching options, the best first."""
+    if not text:
+        return options
+    wanted = parse(" ".join(f"~{word}" for word in text.split()))
+    found = [option for option in options if wanted.matches(option[0].text, {})]
+    return sorted(found, key=lambda option: _rank(option[0].text.lower(), text.lower()))
+
+
+def _rank(shown: str, text: str) -> tuple[int, int]:
+    """Rank an option: first those with the text itself, by the words before it, then those with its words in order."""
+    if (at := shown.find(text)) >= 0:
+        return 0, len(shown[:at].split())
+    words = r"\b.*\b".join(map(re.escape, text.split()))
+    return (1 if re.search(rf"\b{words}\b", shown) else 2), 0
+
+
+_ABOUT_OBJECTS = (Group.CHANGE, Group.MARK, Group.GRAPH, Group.LOOK, Group.PLUGINS)
+"""The groups of actions that objects have, in the order of their menu."""
+
+
+def object_options(screen: PartScreen, text: str) -> list[Option]:
+    """Return the entries for the actions of the selected object that match a text."""
+    found = [
+        action
+        for group in _ABOUT_OBJECTS
+        for action in screen.active()
+        if action.group is group and action.scope not in _MOVING
+    ]
+    return sifted(_actions(screen, found), text)
+
+
+def _actions(screen: PartScreen, actions: Sequence[Action]) -> list[Option]:
+    target = screen.view.target()
+    keymap = screen.cockpit.keymap.among(screen.active())
+    found: list[Option] = []
+    for action in actions:
+        if action.group is Group.VIEWS and action.id != "menu":
+            continue
+        if screen.cockpit.readonly and action.group is Group.CHANGE:
+            continue
+        if action.when is not None and (target is None or not action.when(target)):
+            continue
+        key = keymap.shown(action)
+        command = action.effect.command(target, "N") if action.effect and target else ""
+        shown = line(
+            (f"{key:>6}  ", Tone.HEAD), f"{action.words}  ", (command or action.id, Tone.DIM)
+        )
+        found.append((shown, partial(screen.run, action)))
+    return found
+
+
+def view_options(screen: PartScreen) -> list[Option]:
+    """Return the views that need no object."""
+    found: list[Option] = []
+    for word, view in screen.cockpit.views.items():
+        if view.needs:
+            continue
+        shown = line((f"{view.key:>6}  ", Tone.HEAD), f"{word:<14}", (view.words, Tone.DIM))
+        found.append((shown, partial(screen.navigation.go, ViewPlace(word))))
+    return found

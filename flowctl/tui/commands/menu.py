@@ -1,0 +1,118 @@
+"""The menu: views, recipes, dead letters, themes and help."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from flowctl.render.basics.lines import line
+from flowctl.render.basics.tones import Tone
+from flowctl.tui.commands.helping import Option, object_options, sifted, view_options
+from flowctl.tui.core.screen_protocols import CommandScreen
+from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.widgets.panels import Chooser
+from flowctl.tui.widgets.prompt import Question
+from flowctl.tui.widgets.themes import THEMES
+
+
+def options(screen: CommandScreen, text: str) -> list[Option]:
+    """Return the matching entries of the menu."""
+    views = view_options(screen)
+    keyed = [option for option in views if option[0].text.strip()[0].isdigit()]
+    first = sorted(keyed, key=lambda option: option[0].text)
+    rest = [option for option in views if option not in first]
+    return sifted([*first, *_others(screen), *rest], text)
+
+
+class Menu(Chooser):
+    """The menu."""
+
+    most = 40
+
+    def __init__(self, screen: CommandScreen) -> None:
+        super().__init__("flowctl", lambda text: options(screen, text))
+
+
+class ObjectMenu(Chooser):
+    """The actions of the selected object."""
+
+    most = 40
+
+    def __init__(self, screen: CommandScreen) -> None:
+        target = screen.view.target()
+        title = f"Actions for {target.kind} {target.name}" if target else "Actions"
+        super().__init__(title, lambda text: object_options(screen, text))
+
+
+_ACTIONS = ("actions", "context", "messages", "help", "queue.requeue")
+"""The actions that the menu contains or names."""
+
+
+def _others(screen: CommandScreen) -> list[Option]:
+    navigation, cockpit = screen.navigation, screen.cockpit
+    dead = ViewPlace("queues", filter="role=dead ready>0")
+    readonly = "on until you quit" if cockpit.readonly else "off; Enter turns it on"
+    key = {name: cockpit.keymap.shown(cockpit.registry[name]) for name in _ACTIONS}
+    cure = "" if cockpit.readonly else f"; {key['queue.requeue']} requeues them"
+    act = {name: partial(screen.run, cockpit.registry[name]) for name in _ACTIONS}
+    apply = _option("", "apply", "apply a recipe", partial(_typed, screen, "apply -y "))
+    target = screen.view.target()
+    selected = f"{target.kind} {target.name}" if target else "the selected object"
+    return [
+        _option(key["actions"], "actions", f"all actions for {selected}; or right-click it", act["actions"]),
+        _option("", "dead letters", f"messages that could not be processed{cure}", partial(navigation.go, dead)),
+        _option("", "plan", "show what a recipe would change", partial(_typed, screen, "plan ")),
+        *([] if cockpit.readonly else [apply]),
+        _option(key["context"], "context", f"cluster and network: {screen.context}", act["context"]),
+        _option("", "theme", f"{cockpit.color_theme.name}: {cockpit.color_theme.words}", partial(themes, screen)),
+        _option("", "read-only", readonly, partial(screen.run_command, "readonly")),
+        _option(key["messages"], "messages", "past messages with their times and commands", act["messages"]),
+        _option(key["help"], "help", "keys of this view", act["help"]),
+        _option("", "quit", "quit; daemons and networks keep running", navigation.do_leave),
+    ]  # fmt: skip
+
+
+def _option(key: str, word: str, words: str, act: Callable[[], None]) -> Option:
+    return line((f"{key:>6}  ", Tone.HEAD), f"{word:<14}", (words, Tone.DIM)), act
+
+
+def _typed(screen: CommandScreen, start: str) -> None:
+    """Open the prompt with the beginning of a command."""
+    screen.ask(
+        Question(sign=":", done=screen.run_command, start=start, hint="recipe file or directory")
+    )
+
+
+def themes(screen: CommandScreen) -> None:
+    """Open the list of themes."""
+    screen.open_panel(Themes(screen))
+
+
+class Themes(Chooser):
+    """The list of themes with a live preview; Esc restores the previous one."""
+
+    foot = "Up, Down preview   Enter select   Esc cancel"
+
+    def __init__(self, screen: CommandScreen) -> None:
+        super().__init__("Choose a theme", self._named)
+        self._cockpit = screen.cockpit
+        self._before = screen.cockpit.color_theme.name
+        self._chosen = list(THEMES).index(self._before)
+
+    def _named(self, text: str) -> list[Option]:
+        return [
+            (
+                line(f"{name:<12}", (color_theme.words, Tone.DIM)),
+                partial(self._cockpit.set_theme, name),
+            )
+            for name, color_theme in THEMES.items()
+            if text.lower() in name
+        ]
+
+    def key(self, key: str, character: str | None) -> None:
+        """Handle a key, and preview the selected theme."""
+        super().key(key, character)
+        if key == "escape":
+            self._cockpit.set_theme(self._before)
+        elif key != "enter" and (found := self._named(self.typed.text)):
+            found[min(self._chosen, len(found) - 1)][1]()

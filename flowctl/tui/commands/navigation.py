@@ -1,0 +1,286 @@
+"""Navigate between views, and run the actions that change nothing: search, help, copy."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+
+from flowctl.render.basics.lines import line
+from flowctl.render.basics.tones import Tone
+from flowctl.services.control import Control
+from flowctl.services.monitoring import flow_graphs
+from flowctl.services.networks import networks
+from flowctl.tui.commands.action_runner import ActionRunner
+from flowctl.tui.commands.clipboard import hand_over, keep, native, osc52
+from flowctl.tui.commands.helping import help_lines
+from flowctl.tui.core import messages
+from flowctl.tui.core.background_reads import Reading
+from flowctl.tui.core.screen_protocols import NavigationScreen
+from flowctl.tui.core.targets import Target
+from flowctl.tui.core.view_history import FORMER_LIFE, Stop, ViewPlace
+from flowctl.tui.widgets.panels import TextSheet
+from flowctl.tui.widgets.prompt import Question
+
+INTO = {
+    "network": "processors",
+    "agent": "workers",
+    "processor": "workers",
+    "call": "call",
+    "run": "trace",
+}
+"""The view that Enter opens, by kind; `describe` for any other."""
+_KEPT = 4
+_SEARCHED = frozenset({"text", "picture"})
+"""The scopes of views that are searched; others are filtered."""
+
+
+class Navigation:
+    """Opens views and remembers how they were left."""
+
+    def __init__(self, screen: NavigationScreen, action_runner: ActionRunner) -> None:
+        self._screen, self._action_runner = screen, action_runner
+        self._read: dict[tuple[ViewPlace, str], Reading] = {}
+        """The data of the last views, shown at once when the user returns."""
+        self._network = ""
+        """The network that the view was opened for."""
+
+    # Places
+
+    def go(self, place: ViewPlace, *, inside: bool = False) -> None:
+        """Open a view."""
+        screen = self._screen
+        if place.view not in screen.cockpit.views:
+            screen.show_message(f'unknown view "{place.view}"', Tone.WARN)
+            return
+        self._leave()
+        self.show(screen.history.go(place, inside=inside))
+
+    def show(self, stop: Stop) -> None:
+        """Show a view as it was left."""
+        view = self._screen.cockpit.views[stop.place.view](stop.place)
+        view.recall(stop.memory)
+        self._network = self._screen.network
+        if view.lasting:
+            view.reading = self._read.get((stop.place, self._screen.network), view.reading)
+        self._screen.mount_view(view)
+
+    def _leave(self) -> None:
+        """Remember the state of the present view, and the data of the last few."""
+        screen = self._screen
+        screen.history.here.memory = screen.view.memory()
+        if screen.view.lasting and screen.view.reading.error is None:
+            self._read.pop(key := (screen.view.place, self._network), None)
+            self._read[key] = screen.view.reading
+        for key in [*self._read][:-_KEPT]:
+            del self._read[key]
+
+    def forget(self) -> None:
+        """Discard data of the former cluster."""
+        self._read.clear()
+
+    def _jump(self, step: Callable[[], Stop | None], none: str) -> None:
+        screen = self._screen
+        self._leave()
+        stop = step()
+        if stop is None:
+            screen.show_message(none)
+        else:
+            self.show(stop)
+
+    def do_history(self, step: int) -> None:
+        """Go back or forward in the history."""
+        self._jump(lambda: self._screen.history.step(step), "no more views in the history")
+
+    def do_last(self) -> None:
+        """Return to the previous view."""
+        self._jump(self._screen.history.last, "no previous view")
+
+    def do_view(self, word: str) -> None:
+        """Open a view; a view of a single network shows that of the selected object."""
+        views, target = self._screen.cockpit.views, self._screen.view.target()
+        if target is None or word not in views or not views[word].one_network:
+            self.go(ViewPlace(word))
+            return
+        network = target.name if target.kind == "network" else target.network
+        known = target.kind in ("processor", "plug") and not self._screen.view.one_network
+        about = Target("network", network) if network else None
+        self.go(ViewPlace(word, about, target.name if known else ""))
+
+    def do_enter(self) -> None:
+        """Apply staged changes, or open the object under the cursor."""
+        screen, target = self._screen, self._screen.view.target()
+        if screen.stage:
+            self._action_runner.apply_staged()
+        elif target is not None:
+            into = INTO.get(target.kind, "")
+            view = into if into in screen.cockpit.views else "describe"
+            self.go(ViewPlace(view, _bare(target)), inside=True)
+
+    def do_open(self, word: str) -> None:
+        """Open a view about the object under the cursor."""
+        target = self._screen.view.target()
+        if target is None:
+            self._screen.show_message("nothing is selected", Tone.WARN)
+        else:
+            self.go(ViewPlace(word, _bare(target)), inside=True)
+
+    def do_limit(self) -> None:
+        """Show the bottleneck of the selected object's network in its graph."""
+        screen, target = self._screen, self._screen.view.target()
+        if target is None:
+            return
+        network = target.name if target.kind == "network" else target.network
+
+        def find(control: Control) -> None:
+            limit = flow_graphs.measure(control, networks.topology(control, network)).limit
+            if limit is None:
+                screen.report(f"no bottleneck in {network}: all processors keep up", Tone.GOOD)
+                return
+            place = ViewPlace("graph", Target("network", network), limit.processor)
+            screen.call_later(self.go, place)
+
+        screen.threads.submit(find, lambda error: screen.report(error.message, Tone.BAD))
+
+    def do_former(self) -> None:
+        """Open the logs at the end of the previous worker."""
+        target = self._screen.view.target()
+        if target is not None:
+            self.go(ViewPlace("logs", _bare(target), FORMER_LIFE), inside=True)
+
+    def do_escape(self) -> None:
+        """Discard staged changes, the filter or the marks; else go to the parent view."""
+        if self._screen.stage:
+            self._screen.stage.take()
+            self._screen.view.staged_changed()
+            self._screen.changed()
+        elif not self._screen.view.clear():
+            self.do_quit()
+
+    def do_quit(self) -> None:
+        """Go to the parent view; at the top, quit after a confirmation."""
+        if not self.out(1):
+            self.do_leave()
+
+    def out(self, steps: int) -> bool:
+        """Go up some levels; return whether there were any."""
+        screen = self._screen
+        self._leave()
+        stops = [stop for _ in range(steps) if (stop := screen.history.out())]
+        if stops:
+            self.show(stops[-1])
+        return bool(stops)
+
+    # Asking
+
+    def do_search(self) -> None:
+        """Filter or search while the user types; Enter keeps it, Esc clears it.
+
+        A filter is continued, and a search begins with an empty text.
+        """
+        view = self._screen.view
+        before = "" if view.scopes & _SEARCHED else view.search_start()
+        hint = (
+            "text  !not  ~fuzzy  key=value  ready>10" if "list" in view.scopes else "text or regex"
+        )
+        self._screen.ask(
+            Question(
+                sign="/",
+                done=view.search,
+                changed=view.search,
+                dropped=lambda: view.search(""),
+                start=before,
+                hint=hint,
+            )
+        )
+
+    def move(self, cluster: str) -> None:
+        """Connect to another cluster and show its overview."""
+        self._screen.run_command(f"ctx {cluster}")
+        self.go(ViewPlace("pulse"))
+
+    def set_network(self, name: str) -> None:
+        """Show only this network; an empty name means all."""
+        self._screen.network = name
+        self.show(self._screen.history.here)
+
+    def do_leave(self) -> None:
+        """Quit after a confirmation."""
+        screen = self._screen
+        asked = [line("Quit the cockpit? All daemons and networks keep running.")]
+        if staged := screen.stage.all():
+            chips = ", ".join(f"{change.target.address} {change.text}" for change in staged)
+            asked.append(
+                line((f"Staged changes are not applied and will be lost: {chips}", Tone.WARN))
+            )
+        screen.confirm([*asked, *self._action_runner.pending_changes.left()], screen.app.exit)
+
+    def do_end(self) -> None:
+        """Quit; ask for confirmation if changes are staged or pending."""
+        if self._screen.stage or self._action_runner.pending_changes.all:
+            self.do_leave()
+        else:
+            self._screen.app.exit()
+
+    def do_help(self) -> None:
+        """Show the active keys."""
+        screen = self._screen
+        lines = help_lines(
+            screen.active(), screen.cockpit.keymap, screen.view, readonly=screen.cockpit.readonly
+        )
+        screen.open_panel(TextSheet(f"Keys in {screen.view.word}", lines))
+
+    def do_messages(self) -> None:
+        """Show all messages, the newest last."""
+        shown = messages.lines(self._screen.notices)
+        self._screen.open_panel(
+            TextSheet("Messages", shown, "$ equivalent shell command   / search", end=True)
+        )
+
+    def do_refresh(self) -> None:
+        """Read the data again and repaint the screen."""
+        self._screen.view.read_again()
+        self._screen.refresh(layout=True)
+
+    # Copying
+
+    def copy(self, text: str, what: str = "") -> None:
+        """Copy a text to the clipboard and to a file, as not every terminal supports copying."""
+        cockpit = self._screen.cockpit
+        cockpit.send(osc52(text))
+        shown = what or text.splitlines()[0]
+        if cockpit.is_remote:
+            self._screen.show_message(f"copied: {shown}", Tone.GOOD)
+            return
+        for words in native(cockpit.environ):
+            self._screen.threads.submit(partial(_hand_over, words, text))
+        try:
+            file = keep(cockpit.settings.paths.cache, text)
+        except OSError as error:
+            self._screen.show_message(
+                f"copied, but not saved to a file: {error.strerror}", Tone.WARN
+            )
+        else:
+            self._screen.show_message(f"copied: {shown}   (also in {file})", Tone.GOOD)
+
+    def do_copy_command(self) -> None:
+        """Copy the equivalent command."""
+        command = self._screen.view.command()
+        if command:
+            self.copy(self._screen.in_shell(command))
+        else:
+            self._screen.show_message("no single command shows this view")
+
+    def do_copy_name(self) -> None:
+        """Copy the names of the selection."""
+        names = [target.address for target in self._screen.view.targets()]
+        if names:
+            self.copy("\n".join(names))
+
+
+def _hand_over(words: Sequence[str], text: str, _control: Control) -> None:
+    hand_over(words, text)
+
+
+def _bare(target: Target) -> Target:
+    """Return a target without the data of its row, which would be outdated later."""
+    return Target(target.kind, target.name, target.network)

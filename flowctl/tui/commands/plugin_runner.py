@@ -1,0 +1,118 @@
+"""Run plugins: a command of the cockpit, or a program in a view, in the background or in the terminal."""
+
+from __future__ import annotations
+
+import shlex
+import subprocess
+from collections.abc import Sequence
+
+from textual.app import SuspendNotSupported
+
+from flowctl.errors import FlowError, InvalidInput
+from flowctl.render.basics.lines import Line, line
+from flowctl.render.basics.tones import Tone
+from flowctl.services.control import Control
+from flowctl.text.formatting import plural
+from flowctl.tui.commands.suspend import lend
+from flowctl.tui.core import confirmation
+from flowctl.tui.core.plugins import Plugin
+from flowctl.tui.core.programs import Execution, answer, environment
+from flowctl.tui.core.screen_protocols import PartScreen
+from flowctl.tui.core.targets import Target
+from flowctl.tui.core.view_history import ViewPlace
+
+
+class PluginRunner:
+    """Runs plugins."""
+
+    def __init__(self, screen: PartScreen) -> None:
+        self._screen = screen
+
+    def do_plugin(self, name: str) -> None:
+        """Run a plugin for each object of the selection."""
+        screen = self._screen
+        plugin = screen.cockpit.user_config.plugins[name]
+        targets: list[Target | None] = list(screen.view.targets()) if plugin.about else [None]
+        hidden = screen.view.hidden() if plugin.about else []
+        try:
+            if not targets:
+                raise InvalidInput(confirmation.nothing(hidden))
+            lines = [plugin.line(target) for target in targets]
+        except FlowError as error:
+            screen.show_message(f"{name}: {error.message}", Tone.WARN)
+            return
+        if why := self._refusal(plugin, targets):
+            screen.show_message(why, Tone.WARN)
+        elif plugin.confirm or hidden or len(targets) > 1:
+            asked = _question(plugin, lines, len(hidden))
+            screen.confirm(asked, lambda: self._do(plugin, targets))
+        else:
+            self._do(plugin, targets)
+
+    def _refusal(self, plugin: Plugin, targets: Sequence[Target | None]) -> str:
+        if not plugin.dangerous:
+            return ""
+        if not plugin.about:
+            return "read-only mode: changes are disabled" * self._screen.cockpit.readonly
+        meant = [target for target in targets if target is not None]
+        return confirmation.refusal(plugin.action, self._screen.action_state(meant, ()))
+
+    def _do(self, plugin: Plugin, targets: Sequence[Target | None]) -> None:
+        for target in targets:
+            if plugin.command:
+                self._screen.run_command(plugin.line(target))
+            elif plugin.terminal:
+                self._in_front(plugin, target)
+            elif plugin.background:
+                self._behind(plugin, target)
+            else:
+                self._shown(plugin.program(target))
+
+    def _shown(self, words: Sequence[str]) -> None:
+        cockpit = self._screen.cockpit
+        env = self._environment()
+        execution = Execution(lambda: answer(words, env)[1], cockpit.clock.now)
+        about = Target("program", shlex.join(words))
+        self._screen.navigation.go(ViewPlace("output", about, execution=execution), inside=True)
+
+    def _environment(self) -> dict[str, str]:
+        cockpit = self._screen.cockpit
+        return environment(cockpit.settings, readonly=cockpit.readonly)
+
+    def _in_front(self, plugin: Plugin, target: Target | None) -> None:
+        screen, words = self._screen, plugin.program(target)
+        try:
+            code = lend(screen.app, lambda: subprocess.call(words, env=self._environment()))
+        except SuspendNotSupported:
+            screen.show_message(f"{plugin.name}: no terminal is available", Tone.WARN)
+        except OSError as error:
+            screen.show_message(f"{plugin.name}: {words[0]}: {error.strerror}", Tone.BAD)
+        else:
+            screen.show_message(*_ended(plugin.name, code), command=plugin.line(target))
+
+    def _behind(self, plugin: Plugin, target: Target | None) -> None:
+        screen, words = self._screen, plugin.program(target)
+        env = self._environment()
+        shown = plugin.line(target)
+
+        def job(_control: Control) -> None:
+            code, said = answer(words, env)
+            text, tone = _ended(plugin.name, code)
+            screen.report(f"{text}: {said[-1]}" if said else text, tone, shown)
+
+        screen.threads.submit(job)
+
+
+def _ended(name: str, code: int) -> tuple[str, Tone]:
+    return (f"{name}: done", Tone.GOOD) if code == 0 else (f"{name}: exit code {code}", Tone.BAD)
+
+
+def _question(plugin: Plugin, lines: Sequence[str], unseen: int) -> list[Line]:
+    found = [
+        line((plugin.action.words, Tone.STRONG), f", {plural(len(lines), 'time')}"),
+        line(""),
+        *(line(("$ ", Tone.DIM), (command, Tone.NOTE)) for command in lines[: confirmation.SHOWN]),
+    ]
+    if len(lines) > confirmation.SHOWN:
+        found.append(line(f"  and {len(lines) - confirmation.SHOWN} more"))
+    return [*found, *confirmation.left_alone(unseen)]

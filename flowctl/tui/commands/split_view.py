@@ -1,0 +1,137 @@
+"""A second view beside the first, with details of the object under the cursor."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import cast
+
+from textual.timer import Timer
+from textual.widget import Widget
+
+from flowctl.render.basics.lines import Line, Span, cut_off
+from flowctl.render.basics.tones import Tone
+from flowctl.tui.core.screen_protocols import PartScreen
+from flowctl.tui.core.targets import Target
+from flowctl.tui.core.view import View
+from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.widgets.canvas import Bar
+
+WIDE = 120
+"""Minimum width to place the views side by side instead of one below the other."""
+PAUSE = 0.15
+"""Seconds until the second view follows the cursor, so that scrolling a list reads nothing."""
+_TURNS = {"describe": "", "logs": "look.logs", "stats": "look.stats"}
+"""The views that can be shown, each with the action whose kinds it supports."""
+
+
+class Panes(Widget, inherit_bindings=False):
+    """The container of both views."""
+
+    DEFAULT_CSS = "Panes { height: 1fr; width: 1fr; layout: vertical; }"
+
+    def on_resize(self) -> None:
+        """Choose the layout for the new width."""
+        self.styles.layout = "horizontal" if self.size.width >= WIDE else "vertical"
+
+
+class SplitView(Widget, inherit_bindings=False):
+    """The second view and its title."""
+
+    DEFAULT_CSS = "SplitView { height: 1fr; width: 1fr; layout: vertical; display: none; }"
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.title = Bar()
+        self.word = ""
+        """The name of the view; empty if none is open."""
+        self.view: View | None = None
+        self._wanted: tuple[object, ViewPlace] | None = None
+        self._timer: Timer | None = None
+
+    def compose(self) -> Iterator[Widget]:
+        """Create the title."""
+        yield self.title
+
+    @property
+    def main_screen(self) -> PartScreen:
+        """The main screen."""
+        return cast("PartScreen", self.screen)
+
+    def do_beside(self) -> None:
+        """Open the next view, or none after the last."""
+        words = [*_TURNS, ""]
+        self.word = words[(words.index(self.word) + 1) % len(words)]
+        self.follow()
+        if not self.word:
+            return
+        if "pick" not in self.main_screen.view.scopes:
+            self.main_screen.show_message(
+                "the split view works only in lists, graphs and the pulse", Tone.WARN
+            )
+            return
+        turn, close = (
+            self.main_screen.cockpit.keymap.shown(self.main_screen.cockpit.registry[name])
+            for name in ("beside", "beside.close")
+        )
+        self.main_screen.show_message(
+            f"split view: {self.word} of the selection; {turn} shows the next, {close} closes it"
+        )
+
+    def do_close_beside(self) -> None:
+        """Close the second view."""
+        self.word = ""
+        self.follow()
+
+    def follow(self) -> None:
+        """Show the object under the cursor; called whenever that may have changed."""
+        screen = self.main_screen
+        target = screen.view.target() if self.word and "pick" in screen.view.scopes else None
+        wanted = (screen.threads, self._place(target)) if target else None
+        if wanted != self._wanted:
+            self._wanted = wanted
+            self.styles.display = "block" if wanted else "none"
+            if self._timer is not None:
+                self._timer.stop()
+            self._timer = self.set_timer(PAUSE, self._show)
+        self._entitle()
+
+    def _place(self, target: Target) -> ViewPlace:
+        bare = Target(target.kind, target.name, target.network)
+        if target.kind == "message":
+            queue = str(target.document.get("queue", ""))
+            return ViewPlace("message", Target("message", f"{queue} {target.name}", target.network))
+        action = self.main_screen.cockpit.registry.get(_TURNS[self.word])
+        if action is not None and action.applies(target.kind):
+            return ViewPlace(self.word, bare)
+        return ViewPlace("call" if target.kind == "call" else "describe", bare)
+
+    def _show(self) -> None:
+        old, self.view = self.view, None
+        if old is not None:
+            old.remove()
+        if self._wanted is not None:
+            place = self._wanted[1]
+            self.view = self.main_screen.cockpit.views[place.view](place)
+            self.mount(self.view)
+        self._entitle()
+
+    def _entitle(self) -> None:
+        if self.view is not None and self.view.is_attached:
+            spans = (Span(" "), *self.view.headline())
+            self.title.paint([cut_off(Line(spans), self.title.size.width)])
+
+    def on_resize(self) -> None:
+        """Fit the title into the new width."""
+        self._entitle()
+
+    def do_scroll_beside(self, part: float) -> None:
+        """Scroll by a part of the page."""
+        if (view := self.view) is None:
+            self.main_screen.show_message("there is nothing beside to scroll", Tone.WARN)
+        elif (move := getattr(view, "do_page", None)) is not None:
+            move(part)
+
+    def open(self) -> None:
+        """Open the second view as the main one."""
+        if self._wanted is not None:
+            self.main_screen.navigation.go(self._wanted[1], inside=True)

@@ -1,0 +1,74 @@
+"""Switch to another cluster or network."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from functools import partial
+
+from flowctl.config.contexts import Context
+from flowctl.config.settings import LINE, Settings
+from flowctl.errors import FlowError
+from flowctl.render.basics.lines import line
+from flowctl.render.basics.tones import Tone
+from flowctl.services.access import contexts
+from flowctl.tui.commands.helping import Option
+from flowctl.tui.core.screen_protocols import CommandScreen
+from flowctl.tui.widgets.panels import Chooser
+
+
+def choose(screen: CommandScreen, networks: Callable[[], Iterable[str]]) -> None:
+    """Let the user choose the cluster, or one of the networks, to show."""
+    try:
+        cockpit = screen.cockpit
+        known = [] if cockpit.is_remote else contexts.listed(cockpit.settings)
+    except FlowError as error:
+        screen.show_message(f"{error.message}; {error.remedy}", Tone.BAD)
+        return
+
+    def options(text: str) -> list[Option]:
+        clusters = [_cluster(screen, context) for context in known if len(known) > 1]
+        shown = [_network(screen, name) for name in ("", *networks())]
+        return [option for option in (*clusters, *shown) if text.lower() in option[0].text.lower()]
+
+    screen.open_panel(Chooser("Choose a cluster or a network", options))
+
+
+def move(screen: CommandScreen, name: str) -> None:
+    """Show another cluster, in the same view; staged changes are discarded."""
+    cockpit = screen.cockpit
+    if name == cockpit.settings.context:
+        screen.show_message(f"{name} is already the current context")
+        return
+    dropped = bool(screen.stage)
+    cockpit.move(name)
+    screen.reset()
+    told = "; staged changes were discarded" if dropped else ""
+    screen.show_message(f"switched to {name}{told}", Tone.GOOD)
+
+
+def _cluster(screen: CommandScreen, context: Context) -> Option:
+    marks = [word for word in ("readonly", "production") if getattr(context, word)]
+    note = ", ".join(marks).replace("readonly", "read-only")
+    star = "*" if context.name == screen.cockpit.settings.context else " "
+    shown = line(
+        ("cluster  ", Tone.DIM), (star, Tone.GOOD), f" {context.name:<14} ",
+        (f"{note}  " if note else "", Tone.WARN), (contexts.place(context), Tone.DIM),
+    )  # fmt: skip
+    return shown, partial(screen.run_command, f"ctx {context.name}")
+
+
+def _network(screen: CommandScreen, name: str) -> Option:
+    star = "*" if name == screen.network else " "
+    shown = line(("network  ", Tone.DIM), (star, Tone.GOOD), f" {name or 'all networks'}")
+    return shown, partial(screen.navigation.set_network, name)
+
+
+def in_shell(command: str, settings: Settings) -> str:
+    """Return a command for the user's shell: with the present cluster, and confirmed if it asks."""
+    head, space, rest = command.partition(" ")
+    if head != "flowctl" or not space:
+        return command
+    if settings.production and rest.endswith(" -y"):
+        rest = f"{rest.removesuffix('-y')}--confirm {settings.context}"
+    chosen_here = settings.origin.get("context") == LINE
+    return f"{head} --context {settings.context} {rest}" if chosen_here else f"{head} {rest}"

@@ -1,0 +1,1 @@
+"""What views are made of: base classes, actions, keys, bars and background reads."""

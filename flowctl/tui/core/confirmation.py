@@ -1,0 +1,177 @@
+"""Decide whether an action is possible, and what to ask for confirmation. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime
+
+from flowctl.errors import FlowError, OutcomeUnknown, Unavailable
+from flowctl.render.basics.lines import Line, line
+from flowctl.render.basics.tones import Tone
+from flowctl.services.networks.undo import Due
+from flowctl.services.operations import Danger
+from flowctl.text.formatting import age, plural, with_article
+from flowctl.tui.core.actions import Action
+from flowctl.tui.core.background_reads import Link
+from flowctl.tui.core.targets import Target
+
+SHOWN = 8
+"""Maximum number of names in a confirmation; the others are counted."""
+_IN_RECIPES = frozenset({"scale", "rename", "copy", "delete"})
+"""The operations that change what a recipe contains."""
+
+
+@dataclass(frozen=True)
+class ActionState:
+    """What decides whether an action is possible."""
+
+    targets: Sequence[Target] = ()
+    hidden: Sequence[Target] = ()
+    """Marked objects that the filter hides; they are not changed."""
+    link: Link = Link.CONNECTED
+    age: float = 0.0
+    readonly: bool = False
+
+
+def fitting(action: Action, targets: Sequence[Target]) -> list[Target]:
+    """Return the targets that an action applies to in their present state."""
+    return [
+        target
+        for target in targets
+        if action.applies(target.kind) and (action.when is None or action.when(target))
+    ]
+
+
+def refusal(action: Action, action_state: ActionState) -> str:
+    """Return why an action is not possible; empty if it is."""
+    if action_state.readonly:
+        return "read-only mode: changes are disabled"
+    if action_state.link is Link.WAITING:
+        return "not connected yet"
+    if not action_state.link.fresh:
+        return f"{action_state.link}: the data is {action_state.age:.0f}s old; changes are disabled until it is current"
+    if not action_state.targets:
+        return nothing(action_state.hidden)
+    return "" if fitting(action, action_state.targets) else _misfit(action, action_state.targets[0])
+
+
+def nothing(hidden: Sequence[Target]) -> str:
+    """Return why there is no target."""
+    if hidden:
+        return f"the filter hides all {len(hidden)} marked rows: Esc clears the filter, U unmarks"
+    return "nothing is selected"
+
+
+def _misfit(action: Action, target: Target) -> str:
+    verb = action.effect.verb if action.effect else action.id
+    if not action.applies(target.kind):
+        return f"{verb} does not apply to {with_article(target.kind)}"
+    state = target.document.get("requested_status") or target.document.get("status")
+    return f"cannot {verb} {target.address}: it is {state}"
+
+
+def asks(action: Action, targets: Sequence[Target], argument: str = "") -> bool:
+    """Return whether an action needs a confirmation."""
+    to_nothing = action.id == "processor.scale" and argument.strip() == "0"
+    return action.danger >= Danger.MODERATE or len(targets) > 1 or to_nothing
+
+
+def place_of(targets: Sequence[Target], cluster: str) -> str:
+    """Return the network, or the number of networks, and the cluster of the targets."""
+    names = {target.network for target in targets if target.network}
+    network = names.pop() if len(names) == 1 else plural(len(names), "network") if names else ""
+    return " of ".join(filter(None, (network, cluster)))
+
+
+def question(
+    action: Action, targets: Sequence[Target], hidden: Sequence[Target], cluster: str
+) -> list[Line]:
+    """Return the text of a confirmation: operation, objects, place, and hidden marks."""
+    effect = action.effect
+    verb = effect.verb if effect else action.words
+    kind = targets[0].kind
+    place = place_of(targets, cluster)
+    found = [
+        line(
+            (verb, Tone.STRONG),
+            f" {plural(len(targets), kind)}",
+            " in " if place else "",
+            (place, Tone.NOTE),
+        ),
+        line((action.words, Tone.DIM)),
+        line(""),
+    ]
+    for target in targets[:SHOWN]:
+        told = effect.warning(target) if effect else ""
+        found.append(
+            line("  ", (target.address, Tone.NAME), (f"  {told}" if told else "", Tone.WARN))
+        )
+    if len(targets) > SHOWN:
+        found.append(line(f"  and {len(targets) - SHOWN} more"))
+    if warning := managed(action, targets[0]):
+        found.append(line((warning, Tone.WARN)))
+    return [*found, *left_alone(len(hidden))]
+
+
+def managed(action: Action, target: Target) -> str:
+    """Return a warning if an action changes what a recipe file manages, as far as the view knows it."""
+    file = target.document.get("managed_by")
+    if not file or (action.effect and action.effect.verb not in _IN_RECIPES):
+        return ""
+    return f"managed by {file}: change it there, too"
+
+
+def left_alone(hidden: int) -> list[Line]:
+    """Return the warning about hidden marks."""
+    return (
+        [line((f"not included: {hidden} marked, hidden by the filter", Tone.WARN))]
+        if hidden
+        else []
+    )
+
+
+def reversal(verb: str, found: Due, now: datetime) -> list[Line]:
+    """Return the text of the confirmation before an undo or redo."""
+    said = verb.capitalize()
+    lines = [line((f"{said} the change made {age(found.made.at, now)} ago?", Tone.STRONG))]
+    if found.over:
+        why = f"a later change cannot be undone: {found.over.action}, {found.over.result}"
+        lines.append(line((why, Tone.WARN)))
+    lines.append(line(""))
+    for entry in found.entries[:SHOWN]:
+        lines += [
+            line(f"  {entry.action}  ", (entry.result, Tone.NAME)),
+            line(("  $ ", Tone.DIM), (entry.command, Tone.NOTE)),
+        ]
+    if len(found.entries) > SHOWN:
+        lines.append(line(f"  and {len(found.entries) - SHOWN} more"))
+    return lines
+
+
+def spelled(action: Action, targets: Sequence[Target], guard: str = "") -> str:
+    """Return what the user must type: the name, or the number of objects; empty if `y` is enough.
+
+    `guard` is the name of a production context, to type instead of `y`.
+    """
+    if action.danger < Danger.SEVERE:
+        return guard
+    return targets[0].name if len(targets) == 1 else str(len(targets))
+
+
+def sentence(error: FlowError) -> str:
+    """Return an error with its remedy."""
+    return f"{error.message}; {error.remedy}" if error.remedy else error.message
+
+
+def failure(error: FlowError, *, whole: bool) -> str:
+    """Return the report of a failed change; `whole` changes are one transaction."""
+    if isinstance(error, OutcomeUnknown) or not isinstance(error, Unavailable):
+        return sentence(error)
+    known = "not done" if whole else "possibly done in part; check before you repeat it"
+    return f"{known}: {sentence(error)}"
+
+
+def commands(action: Action, targets: Sequence[Target], argument: str) -> list[str]:
+    """Return the equivalent command for each target."""
+    return [action.effect.command(target, argument) for target in targets] if action.effect else []

@@ -1,0 +1,271 @@
+"""The keys of actions: the defaults of the registry, then a preset, then `keymap.toml`.
+
+    preset = "k9s"
+    [keys]
+    "processor.restart" = ["R", "f5"]
+
+Rules that a test holds for every preset: plain keys suffice; ctrl and F keys are aliases; changes live
+on few capitals and on + and -; nothing that changes stands on a key that is harmless in vim, less or
+tmux. The last is held for `keymap.toml`, too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from textual.keys import Keys
+
+from flowctl.config import toml_source as written_file
+from flowctl.config.toml_source import Written
+from flowctl.errors import Misconfigured
+from flowctl.model.networks.naming import nearest
+from flowctl.render.basics.kinds import KINDS
+from flowctl.services.operations import Danger
+from flowctl.tui.core.actions import Action, Group, Registry
+from flowctl.tui.core.targets import Target
+
+FILE = "keymap.toml"
+CHANGING = frozenset("ABCDKMPQRSX+-")
+"""The only keys that change something."""
+NEVER = frozenset(
+    {f"ctrl+{letter}" for letter in "hijmabzsq"}
+    | {"ctrl+left_square_bracket", "ctrl+enter", "ctrl+space", "ctrl+at"}
+)
+"""Keys that terminals, tmux or screen intercept: no action may depend on them."""
+
+_NEWER = frozenset(
+    {
+        "processor.rename",
+        "processor.copy",
+        "version.restore",
+        "graph.past",
+        "socket.send",
+        "look.failures",
+        "graph.try",
+        "draft.mark",
+        "draft.copy",
+        "library.save",
+        "flows.versions",
+        "processors.versions",
+    }
+    | {f"network.{verb}" for verb in ("pause", "start", "restart", "stop", "rename", "copy")}
+)
+"""Actions that are newer than the first plugins: a plugin that has one of their keys keeps it."""
+
+_DELETED = ("network", "processor", "socket", "plug", "message")
+PRESETS: dict[str, dict[str, tuple[str, ...]]] = {
+    "default": {},
+    "plain": {},
+    "k9s": {
+        "view.last": ("-", "`"),
+        **dict.fromkeys(("stage.less", "draft.less"), ("_",)),
+        "list.wide": ("w", "ctrl+w"),
+        **{f"{scope}.half-down": (")",) for scope in ("list", "text", "graph", "outline")},
+        **{f"{kind}.delete": ("D", "ctrl+d") for kind in _DELETED},
+    },
+    "vim": {
+        **dict.fromkeys(("move.left", "text.left", "tree.left", "users.left"), ("left", "h")),
+        **dict.fromkeys(("move.right", "text.right", "tree.right", "users.right"), ("right", "l")),
+        "look.logs": ("L",),
+    },
+}
+"""The differences of each preset from the defaults."""
+
+
+@dataclass(frozen=True)
+class Keymap:
+    """The keys of every action."""
+
+    keys: Mapping[str, tuple[str, ...]]
+    own: frozenset[str] = frozenset()
+    """Actions whose keys the user chose; they take precedence over others with the same key."""
+
+    def of(self, action: Action) -> tuple[str, ...]:
+        """Return the keys of an action."""
+        return self.keys.get(action.id, action.keys)
+
+    def shown(self, action: Action) -> str:
+        """Return the displayed name of the first key of an action."""
+        return written(self.of(action)[0]) if self.of(action) else ""
+
+    def among(self, actions: Iterable[Action]) -> Keymap:
+        """Return the keys where these actions are available: a key that the user chose is removed from other actions."""
+        there = list(actions)
+        taken = {key for action in there if action.id in self.own for key in self.of(action)}
+        if not taken:
+            return self
+        others = (action for action in there if action.id not in self.own)
+        left = {other.id: tuple(k for k in self.of(other) if k not in taken) for other in others}
+        return Keymap({**self.keys, **left}, self.own)
+
+    def find(self, key: str, actions: Iterable[Action], target: Target | None) -> Action | None:
+        """Return what a key does among the actions of a place: what a person chose comes first,
+        then the nearest scope.
+
+        Where none fits the object as it is, the one whose reason not to is worth telling.
+        """
+        found = [action for action in actions if key in self.of(action)]
+        found.sort(key=lambda a: (a.id not in self.own, a.scope == "global", not a.kinds))
+        fitting = [a for a in found if a.when is None or (target and a.when(target))]
+        return next(iter([*fitting, *found]), None)
+
+
+def load(registry: Registry, path: Path | None, preset: str = "") -> Keymap:
+    """Return the keymap of a preset with the changes in `keymap.toml`.
+
+    Raises:
+        Misconfigured: the file cannot be read, or names an unknown action or preset.
+    """
+    source = written_file.read(path) if path is not None else Written(FILE)
+    told = source.document
+    chosen = preset or str(told.get("preset", "default"))
+    if chosen not in PRESETS:
+        near = ", ".join(PRESETS)
+        wrong = f'unknown keymap preset "{chosen}"'
+        if preset:
+            raise Misconfigured(wrong, remedy=f"one of {near}")
+        raise source.wrong(["preset"], wrong, remedy=f"one of {near}")
+    keys = dict(PRESETS[chosen])
+    own = told.get("keys", {})
+    if not isinstance(own, dict):
+        raise source.wrong(["keys"], "[keys] must be a table of action IDs", remedy="id = [keys]")
+    for name, value in own.items():
+        keys[name] = _own(registry, source, name, value, frozenset(keys.get(name, ())))
+    if chosen == "plain":
+        keys |= {action.id: _plain(keys.get(action.id, action.keys)) for action in registry}
+    return Keymap(keys, frozenset(own))
+
+
+def _own(
+    registry: Registry, source: Written, name: str, value: object, preset: frozenset[str]
+) -> tuple[str, ...]:
+    """Return the keys that the user chose for an action, after checking that they are safe."""
+    action = registry.get(name)
+    if action is None:
+        near = nearest(name, [action.id for action in registry])
+        hint = f' (did you mean "{near}"?)' if near else ""
+        wrong = f'unknown action "{name}"{hint}'
+        raise source.wrong(
+            ["keys", name], wrong, remedy="flowctl ui; enter :keymap to list all actions"
+        )
+    words = [value] if isinstance(value, str) else value
+    if not isinstance(words, list) or not all(isinstance(word, str) for word in words):
+        wrong = f"{name} must be a key or a list of keys"
+        raise source.wrong(["keys", name], wrong, remedy='"x"')
+    for key in words:
+        if why := _misplaced(action, key, preset):
+            raise source.wrong(["keys", name], why[0], remedy=why[1], word=key)
+    return tuple(words)
+
+
+def _misplaced(action: Action, key: str, preset: frozenset[str]) -> tuple[str, str] | None:
+    """Return why an action cannot have a key, and an alternative."""
+    if len(key) != 1 and key not in _NAMES:
+        near = nearest(key, [*_NAMES])
+        hint = f' (did you mean "{near}"?)' if near else ""
+        return (
+            f'unknown key "{key}"{hint}',
+            "a character, or a name such as f5, ctrl+r, pageup",
+        )
+    if action.group is Group.CHANGE and key not in preset and not is_safe(key):
+        wrong = (
+            f"{action.id} changes something, and {written(key)} is harmless in vim, less or tmux"
+        )
+        return wrong, f"one of {_kept()}, or F1 to F24"
+    return None
+
+
+def is_safe(key: str) -> bool:
+    """Return whether a key is not pressed by habit, so that it may change something."""
+    return key in CHANGING or is_function_key(key)
+
+
+def _kept() -> str:
+    return " ".join(sorted(CHANGING, key=lambda key: (not key.isalpha(), key)))
+
+
+def _plain(keys: tuple[str, ...]) -> tuple[str, ...]:
+    return tuple(key for key in keys if not key.startswith("ctrl+") and not is_function_key(key))
+
+
+def is_function_key(key: str) -> bool:
+    """Return whether a key is one of F1 to F24."""
+    return key[:1] == "f" and key[1:].isdigit()
+
+
+def clash(
+    action: Action, keys: Keymap, registry: Registry, places: Iterable[frozenset[str]]
+) -> str:
+    """Return why an action cannot have its keys in one of these scopes; empty if it can."""
+    changes = action.danger is not Danger.NONE
+    for key in keys.of(action):
+        if key in NEVER:
+            return f"{written(key)} does not work in every terminal"
+        if (key in CHANGING) != changes:
+            return f"{written(key)}: the keys {_kept()} are for changes only, and changes use no others"
+        for other in _neighbours(action, registry, places):
+            if key in keys.of(other) and not _gives_way(other):
+                return f"{written(key)} is already bound to {other.id} ({other.words})"
+    return ""
+
+
+def _gives_way(action: Action) -> bool:
+    return action.id in _NEWER or action.id.startswith(("draft.", "past."))
+
+
+def _neighbours(
+    action: Action, registry: Registry, places: Iterable[frozenset[str]]
+) -> Iterator[Action]:
+    """Yield the actions that are available together with another one in some scope."""
+    kinds = action.kinds or frozenset({"", *KINDS})
+    for scopes in places:
+        if action.scope in scopes:
+            for kind in kinds:
+                yield from (other for other in registry.active(scopes, kind) if other is not action)
+
+
+_WRITTEN = {
+    "escape": "Esc",
+    "enter": "Enter",
+    "space": "Space",
+    "tab": "Tab",
+    "pageup": "PgUp",
+    "pagedown": "PgDn",
+    "up": "Up",
+    "down": "Down",
+    "left": "Left",
+    "right": "Right",
+    "home": "Home",
+    "end": "End",
+    "backspace": "Backspace",
+}
+_NAMES = frozenset({*_WRITTEN, *(key.value for key in Keys)})
+"""The names of keys that are not characters."""
+
+
+def key_of(shown: str) -> str:
+    """Return the internal name of a key.
+
+    >>> key_of("Ctrl-R"), key_of("Esc"), key_of("j"), key_of("F1")
+    ('ctrl+r', 'escape', 'j', 'f1')
+    """
+    if shown.startswith("Ctrl-"):
+        return f"ctrl+{shown[5:].lower()}"
+    if is_function_key(shown.lower()):
+        return shown.lower()
+    return next((key for key, word in _WRITTEN.items() if word == shown), shown)
+
+
+def written(key: str) -> str:
+    """Return the displayed name of a key.
+
+    >>> written("ctrl+r"), written("escape"), written("j"), written("f1")
+    ('Ctrl-R', 'Esc', 'j', 'F1')
+    """
+    if key.startswith("ctrl+"):
+        return f"Ctrl-{key[5:].upper()}"
+    if is_function_key(key):
+        return key.upper()
+    return _WRITTEN.get(key, key)

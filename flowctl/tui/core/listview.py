@@ -1,0 +1,241 @@
+"""Base class of views that list objects, one per row."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, ClassVar
+
+from flowctl.errors import Misconfigured
+from flowctl.presenters.kinds import page
+from flowctl.presenters.selection import Selection
+from flowctl.render.basics.filters import Filter, parse
+from flowctl.render.basics.kinds import plural_of
+from flowctl.render.basics.lines import Span
+from flowctl.render.basics.listing import Board, Row, SortOrder, board, laid_out, next_order
+from flowctl.render.basics.tones import Tone
+from flowctl.services.control import Control
+from flowctl.text.formatting import count, plural
+from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.targets import Target, line
+from flowctl.tui.core.view import View
+from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.widgets.grid import Grid
+
+
+class ListView(View):
+    """A live list of the objects of one kind."""
+
+    kind: ClassVar[str] = ""
+    scopes = frozenset({"list", "object", "pick"})
+    lasting = True
+    none: ClassVar[str] = ""
+    """The text of an empty list, with how to add an object."""
+
+    shell: ClassVar[str] = ""
+    """The command that prints the listing; by default `ls` with its kind."""
+
+    def __init__(self, place: ViewPlace) -> None:
+        super().__init__(place)
+        self.body = self.grid = self.make_grid()
+        self.grid.filter = parse(place.filter)
+        self.grid.excuse = self.excuse
+        self._unfit = ""
+        """The problem of its settings in `views.toml`; empty if there is none."""
+
+    def make_grid(self) -> Grid:
+        """Create the widget that shows the rows."""
+        return Grid()
+
+    def selection(self) -> Selection:
+        """Return which objects are listed."""
+        about = self.place.about
+        which = Selection(network=self.main_screen.network, rows=200)
+        if about is None:
+            return which
+        return Selection(
+            rows=200,
+            network=about.name if about.kind == "network" else about.network,
+            processor=about.name if about.kind == "processor" else "",
+            agent=about.name if about.kind == "agent" else "",
+        )
+
+    def reader(self) -> Read:
+        """Read the table of the kind."""
+        kind, which = self.kind, self.selection()
+
+        def read(control: Control) -> Board:
+            return board(page(control, kind, which))
+
+        return read
+
+    def show(self, value: Any, *, stale: bool) -> None:
+        """Show the rows with the configured columns."""
+        laid = self._laid_out(value)
+        if self.grid.filter.text and laid.columns != self.grid.board.columns:
+            # The names in a filter refer to columns, which may be unknown when it is entered.
+            self.grid.filter = self.sifted(self.grid.filter.text, laid)
+        self.grid.set_board(laid, stale=stale)
+        self.staged_changed()
+
+    def _laid_out(self, whole: Board) -> Board:
+        """Apply `views.toml` to a listing; if its settings are invalid, report it and change nothing."""
+        try:
+            look = self.main_screen.cockpit.user_config.layouts.checked(self.word, whole)
+        except Misconfigured as error:
+            self._unfit = error.message
+            return whole
+        self._unfit = ""
+        return laid_out(whole, look.columns)
+
+    def on_mount(self) -> None:
+        """Sort as configured in `views.toml`, unless the user chose another order before."""
+        if self.grid.order == SortOrder():
+            self.apply_user_config()
+
+    def apply_user_config(self) -> None:
+        """Apply the order and the columns of `views.toml`."""
+        sort = self.main_screen.cockpit.user_config.layouts.of(self.word).sort
+        self.grid.order = SortOrder(sort.removeprefix("-"), sort[:1] == "-")
+        if self.reading.at is not None:
+            self.display_reading()
+
+    def row_target(self, row: Row) -> Target:
+        """Return the object of a row."""
+        return Target(self.kind, row.name, row.network, row.document)
+
+    def target(self) -> Target | None:
+        """Return the object under the cursor."""
+        return self.row_target(self.grid.row) if self.grid.row else None
+
+    def targets(self) -> list[Target]:
+        """Return the visible marked objects, or the one under the cursor."""
+        return [self.row_target(row) for row in self.grid.meant()]
+
+    def hidden(self) -> list[Target]:
+        """Return marked objects that the filter hides."""
+        return [self.row_target(row) for row in self.grid.hidden_marks()]
+
+    def excuse(self) -> str:
+        """Return why nothing is listed."""
+        grid, keys = self.grid, self.main_screen.cockpit.keymap
+        hidden = plural(len(grid.board.rows), self.kind)
+        if grid.board.rows and grid.filter.text:
+            return f"the filter hides {hidden}: Esc clears the filter"
+        if grid.board.rows:
+            key = keys.shown(self.main_screen.cockpit.registry["list.faults"])
+            return f"no problems: {key} shows all ({hidden})"
+        return self.none or f"no {self.word}"
+
+    def headline(self) -> list[Span]:
+        """Return the heading; before the layout, when rows cannot be counted, the description."""
+        return super().headline() if self.grid.size.width else [Span(self.words, Tone.DIM)]
+
+    def heading(self) -> list[Span]:
+        """Return the number of objects, the filter and other settings of the list."""
+        grid = self.grid
+        total, shown = len(grid.board.rows), len(grid.rows)
+        many = plural(total, self.kind) if total == shown else f"{shown:,} of {total:,} {self.word}"
+        found = [Span(many, Tone.STRONG)]
+        if grid.filter.text:
+            found += [Span("  /"), Span(grid.filter.text, Tone.MATCH)]
+        if grid.filter.note:
+            found.append(Span(f"  {grid.filter.note}", Tone.WARN))
+        if self._unfit:
+            found.append(Span(f"  {self._unfit}", Tone.WARN))
+        if grid.faults:
+            found.append(Span("  problems only", Tone.WARN))
+        if grid.marks:
+            hidden = len(grid.hidden_marks())
+            note = f", {count(hidden)} hidden" if hidden else ""
+            found += [Span("  "), Span(f" {count(len(grid.marks))} marked{note} ", Tone.CHIP)]
+        if shown > grid.page:
+            found.append(Span(f"  {grid.at + 1}/{shown}", Tone.DIM))
+        return found
+
+    def command(self) -> str:
+        """Return the listing as a command."""
+        which = self.selection()
+        scope = ["-n", which.network] if which.network else []
+        return line("flowctl", *(self.shell or f"ls {plural_of(self.kind)}").split(), *scope)
+
+    def memory(self) -> dict[str, Any]:
+        """Keep cursor, order, filter and columns."""
+        grid = self.grid
+        return {"key": grid.key, "order": grid.order, "wide": grid.wide, "faults": grid.faults,
+                "filter": grid.filter.text}  # fmt: skip
+
+    def recall(self, memory: Mapping[str, Any]) -> None:
+        """Restore a state returned by `memory`."""
+        self.grid.remembered = memory.get("key", "")
+        self.grid.order = memory.get("order", SortOrder())
+        self.grid.wide = memory.get("wide", False)
+        self.grid.faults = memory.get("faults", False)
+        self.grid.filter = self.sifted(memory.get("filter", self.place.filter), self.grid.board)
+
+    def search_start(self) -> str:
+        """Return the present filter."""
+        return self.grid.filter.text
+
+    def search(self, text: str) -> None:
+        """Filter."""
+        self.grid.filter = self.sifted(text, self.grid.board)
+        self.grid.sift()
+        self.main_screen.changed()
+
+    def sifted(self, text: str, listed: Board) -> Filter:
+        """Parse a filter for a listing."""
+        return parse(text, [column.key for column in listed.columns if column.key])
+
+    def clear(self) -> bool:
+        """Drop the filter, then the marks."""
+        if self.grid.filter.text:
+            self.search("")
+            return True
+        if self.grid.marks:
+            self.grid.unmark()
+            return True
+        return False
+
+    def do_sort(self, step: int) -> None:
+        """Sort by the next column."""
+        self.grid.sort(next_order(self.grid.board.columns, self.grid.order, step))
+
+    def do_reverse(self) -> None:
+        """Reverse the order."""
+        self.grid.sort(SortOrder(self.grid.order.column, not self.grid.order.reverse))
+
+    def do_wide(self) -> None:
+        """Toggle between all columns and the most important ones."""
+        self.grid.wide = not self.grid.wide
+        self.grid.draw()
+
+    def do_faults(self) -> None:
+        """Toggle between all objects and those with problems."""
+        self.grid.faults = not self.grid.faults
+        self.grid.sift()
+
+    def do_fault(self, step: int) -> None:
+        """Move to the next or previous object with a problem."""
+        rows, at = self.grid.rows, self.grid.at
+        for distance in range(1, len(rows) + 1):
+            found = (at + distance * step) % len(rows)
+            if rows[found].is_fault:
+                self.grid.move(found - at)
+                return
+        self.main_screen.show_message("no problems found", Tone.GOOD)
+
+    def do_mark(self) -> None:
+        """Mark."""
+        self.grid.mark()
+
+    def do_mark_range(self) -> None:
+        """Mark a range."""
+        self.grid.mark_range()
+
+    def do_mark_all(self) -> None:
+        """Mark all rows that match the filter."""
+        self.grid.mark(self.grid.rows)
+
+    def do_unmark(self) -> None:
+        """Unmark all."""
+        self.grid.unmark()

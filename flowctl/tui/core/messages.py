@@ -1,0 +1,36 @@
+"""Messages to the user: shown briefly at the bottom, and listed with time and command."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime
+
+from flowctl.render.basics.lines import Line, line
+from flowctl.render.basics.tones import Tone
+from flowctl.text.formatting import time_of_day
+
+
+@dataclass(frozen=True)
+class Notice:
+    """One message."""
+
+    at: datetime
+    text: str
+    tone: Tone = Tone.PLAIN
+    command: str = ""
+    """The equivalent shell command."""
+
+
+def lines(said: Sequence[Notice]) -> list[Line]:
+    """Return messages as lines, oldest first."""
+    found = []
+    for message in said:
+        found.append(
+            line(
+                (f"{time_of_day(message.at, message.at)}  ", Tone.DIM), (message.text, message.tone)
+            )
+        )
+        if message.command:
+            found.append(line("          ", ("$ ", Tone.DIM), (message.command, Tone.NOTE)))
+    return found or [line(("no messages yet", Tone.DIM))]

@@ -1,0 +1,205 @@
+"""`plugins.toml`: the user's keys for a command of the cockpit or a program, with the selected object as arguments.
+
+    [ssh]
+    key = "T"
+    words = "a shell on the host"
+    on = "agent"                          # kinds of objects; or a view, such as `in = "logs"`; default: everywhere
+    run = ["ssh", "{name}"]               # started without a shell
+    terminal = true
+
+    [dead]
+    key = "I"
+    command = ":queues /role=dead ready>0"
+
+Placeholders are `{name}`, `{network}`, `{address}`, `{kind}`, `{host}`, and keys and paths of the object's document.
+Values in `shell = "..."` are quoted. Values that begin with `-` are refused: a program would read them as options.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from flowctl.config.toml_source import Written
+from flowctl.errors import InvalidInput, Misconfigured
+from flowctl.render.basics.columns import value_at
+from flowctl.render.basics.kinds import is_kind, kind_of
+from flowctl.services.operations import Danger
+from flowctl.text.formatting import with_article
+from flowctl.tui.core.actions import Action, Group
+from flowctl.tui.core.targets import Target
+
+FILE = "plugins.toml"
+_FIELD = re.compile(r"\{([\w.-]+)\}")
+_WAYS = ("command", "run", "shell")
+_KEYS: Mapping[str, tuple[type, ...]] = {
+    "key": (str, list),
+    "words": (str,),
+    "on": (str, list),
+    "in": (str,),
+    "command": (str,),
+    "run": (list,),
+    "shell": (str,),
+    "confirm": (bool,),
+    "dangerous": (bool,),
+    "background": (bool,),
+    "terminal": (bool,),
+}
+PREFIX = "plugin."
+
+
+@dataclass(frozen=True)
+class Plugin:
+    """An action that the user has defined."""
+
+    name: str
+    action: Action
+    command: str = ""
+    """A command of the cockpit, with the leading colon."""
+    run: tuple[str, ...] = ()
+    shell: str = ""
+    confirm: bool = False
+    background: bool = False
+    """Run in the background, and show the last line of the output at the end."""
+    terminal: bool = False
+    """Let the program use the terminal until it ends."""
+
+    @property
+    def dangerous(self) -> bool:
+        """Whether it changes something."""
+        return self.action.danger is not Danger.NONE
+
+    @property
+    def about(self) -> bool:
+        """Whether it is about an object."""
+        return bool(_FIELD.search(" ".join((self.command, self.shell, *self.run))))
+
+    def line(self, target: Target | None) -> str:
+        """Return the command line, for the confirmation and the message."""
+        if self.command:
+            return _filled(self.command, target, shlex.quote)
+        return shlex.join(self.program(target)) if self.run else self.program(target)[2]
+
+    def program(self, target: Target | None) -> list[str]:
+        """Return the arguments of the process.
+
+        Raises:
+            InvalidInput: the object lacks a value, or it is not safe in a command.
+        """
+        if self.run:
+            return [_filled(word, target, str) for word in self.run]
+        return ["sh", "-c", _filled(self.shell, target, shlex.quote)]
+
+
+def _filled(text: str, target: Target | None, quote: Any) -> str:
+    return _FIELD.sub(lambda found: quote(_value(found[1], target)), text)
+
+
+def _value(key: str, target: Target | None) -> str:
+    if target is None:
+        raise InvalidInput("nothing is selected")
+    known = {
+        "name": target.name,
+        "network": target.network,
+        "address": target.address,
+        "kind": target.kind,
+        "host": target.name if target.kind in ("agent", "node") else None,
+    }
+    found = known.get(key)
+    found = value_at(target.document, _ALIASES.get(key, key)) if found is None else found
+    if found is None or isinstance(found, dict | list):
+        raise InvalidInput(f'{with_article(target.kind)} has no "{key}" here')
+    value = str(found)
+    if value[:1] == "-" or not value.isprintable():
+        raise InvalidInput(f'the {key} "{value}" is not safe in a command')
+    return value
+
+
+_ALIASES = {"host": "agent"}
+
+
+def read(source: Written, views: Iterable[str]) -> list[Plugin]:
+    """Return the plugins of a file; `views` are the names of all views.
+
+    Raises:
+        Misconfigured: one of them is invalid.
+    """
+    words = frozenset(views)
+    return [_plugin(source, name, value, words) for name, value in source.document.items()]
+
+
+def _check(source: Written, name: str, said: Mapping[str, Any]) -> None:
+    """Check that all keys are known and their values have the right type."""
+    for key, value in said.items():
+        if key == "run" and not isinstance(value, list):
+            raise source.wrong([name, key], f"{name}: run is a list of words", remedy=_EXAMPLE)
+        if key not in _KEYS or not isinstance(value, _KEYS[key]):
+            raise source.wrong([name, key], f"{name}: invalid setting {key} = {value!r}",
+                               remedy="one of " + ", ".join(_KEYS))  # fmt: skip
+
+
+def _plugin(source: Written, name: str, said: Any, views: frozenset[str]) -> Plugin:
+    if not isinstance(said, dict):
+        raise source.wrong([name], f"{name} must be a table", remedy=f"[{name}]")
+    _check(source, name, said)
+    ways = [way for way in _WAYS if said.get(way)]
+    if len(ways) != 1:
+        raise source.wrong(
+            [name], f"{name} needs exactly one of command, run and shell", remedy=_EXAMPLE
+        )
+    if ways == ["command"] and not said["command"].startswith(":"):
+        raise source.wrong([name, "command"], f"{name}: command must begin with a colon",
+                           remedy='command = ":queues /dead"')  # fmt: skip
+    run = tuple(said.get("run", ()))
+    if not all(isinstance(word, str) for word in run):
+        raise source.wrong([name, "run"], f"{name}: run is a list of words", remedy=_EXAMPLE)
+    if said.get("terminal") and said.get("background"):
+        raise source.wrong([name], f"{name}: terminal and background exclude each other")
+    return Plugin(
+        name=name,
+        action=_action(source, name, said, views),
+        command=said.get("command", ""),
+        run=run,
+        shell=said.get("shell", ""),
+        confirm=said.get("confirm", False) or said.get("dangerous", False),
+        background=said.get("background", False),
+        terminal=said.get("terminal", False),
+    )
+
+
+_EXAMPLE = 'run = ["ssh", "{name}"]'
+
+
+def _action(source: Written, name: str, said: Mapping[str, Any], views: frozenset[str]) -> Action:
+    view, kinds = said.get("in", ""), _listed(said.get("on", []))
+    if view and view not in views:
+        raise source.wrong([name, "in"], f'{name}: unknown view "{view}"',
+                           remedy="one of " + ", ".join(sorted(views)))  # fmt: skip
+    for kind in kinds:
+        if not is_kind(kind):
+            raise source.wrong([name, "on"], f'{name}: unknown kind "{kind}"',
+                               remedy="flowctl explain kinds")  # fmt: skip
+    keys = _listed(said.get("key", []))
+    if not all(isinstance(key, str) and key for key in keys):
+        raise source.wrong([name, "key"], f"{name}: key must be a key or a list of keys")
+    return Action(
+        f"{PREFIX}{name}", tuple(keys), said.get("words", name), Group.PLUGINS,
+        scope=view or ("object" if kinds else "global"),
+        kinds=frozenset(kind_of(kind) for kind in kinds),
+        danger=Danger.MODERATE if said.get("dangerous") else Danger.NONE,
+        does=f"do_plugin:{name}",
+    )  # fmt: skip
+
+
+def _listed(value: Any) -> Sequence[Any]:
+    return [value] if isinstance(value, str) else list(value)
+
+
+def clash(source: Written, name: str, reason: str) -> Misconfigured:
+    """Return the error for a plugin whose key is already used."""
+    return source.wrong(
+        [name, "key"], f"{name}: {reason}", remedy="choose another key; ? shows all"
+    )

@@ -1,0 +1,93 @@
+"""Staged changes of concurrency: + and - edit them, Enter applies, Esc discards."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from typing import Any
+
+from flowctl.render.basics.lines import Span
+from flowctl.render.basics.tones import Tone
+from flowctl.services.cluster.processors import MOST_CPUS
+from flowctl.tui.core.targets import Target
+
+
+@dataclass(frozen=True)
+class Staged:
+    """A staged concurrency of a processor."""
+
+    target: Target
+    has: int
+    wanted: int
+
+    @property
+    def text(self) -> str:
+        """The change as text: `4>6`."""
+        return f"{self.has}>{self.wanted}"
+
+
+class ScaleStaging:
+    """The staged concurrency of processors by address, shared by all views."""
+
+    def __init__(self) -> None:
+        self._staged: dict[str, Staged] = {}
+
+    def __bool__(self) -> bool:
+        """Return whether anything is staged."""
+        return bool(self._staged)
+
+    def of(self, address: str) -> Staged | None:
+        """Return what is staged for a processor, `network/name`."""
+        return self._staged.get(address)
+
+    def all(self) -> list[Staged]:
+        """Return all that is staged."""
+        return list(self._staged.values())
+
+    def add(self, target: Target, step: int) -> bool:
+        """Change the staged concurrency by `step`; return false if the present one is unknown."""
+        has = cpus_of(target)
+        if has is None:
+            return False
+        before = self._staged.get(target.address) or Staged(target, has, has)
+        wanted = max(0, min(before.wanted + step, MOST_CPUS))
+        self._staged[target.address] = replace(before, wanted=wanted)
+        if wanted == before.has:
+            del self._staged[target.address]
+        return True
+
+    def seen(self, present: Iterable[Target]) -> None:
+        """Compare with new data: remove what is reached, and update the present concurrency."""
+        for target in present:
+            staged, has = self._staged.get(target.address), cpus_of(target)
+            if staged is None or has is None:
+                continue
+            if has == staged.wanted:
+                del self._staged[target.address]
+            else:
+                self._staged[target.address] = Staged(target, has, staged.wanted)
+
+    def take(self) -> list[Staged]:
+        """Return everything staged, and clear it."""
+        found, self._staged = list(self._staged.values()), {}
+        return found
+
+    def spans(self) -> list[Span]:
+        """Return the staged changes for the bottom bar."""
+        found: list[Span] = []
+        for staged in self._staged.values():
+            found += [Span(f" {staged.target.name} {staged.text} ", Tone.CHIP), Span(" ")]
+        return [*found, *_HINT] if found else []
+
+
+_HINT = (
+    Span(" ", Tone.DIM), Span("Enter", Tone.HEAD), Span(" applies  ", Tone.DIM),
+    Span("Esc", Tone.HEAD), Span(" discards", Tone.DIM),
+)  # fmt: skip
+
+
+def cpus_of(target: Target) -> int | None:
+    """Return the desired concurrency from the data of a processor."""
+    told: Any = target.document.get("cpus", target.document.get("spec"))
+    found = told.get("cpus") if isinstance(told, dict) else told
+    return found if isinstance(found, int) else None

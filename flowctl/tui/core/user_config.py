@@ -1,0 +1,48 @@
+"""The user's own settings of the cockpit: keys, columns and plugins."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from flowctl.config import toml_source
+from flowctl.render.basics import layouts
+from flowctl.render.basics.layouts import Layouts
+from flowctl.tui.core import keymap, plugins
+from flowctl.tui.core.actions import Registry
+from flowctl.tui.core.keymap import Keymap
+from flowctl.tui.core.plugins import Plugin
+from flowctl.tui.core.view import View
+
+
+@dataclass(frozen=True)
+class UserConfig:
+    """Settings that were read and checked together."""
+
+    registry: Registry
+    """All actions, including those of plugins."""
+    keymap: Keymap
+    layouts: Layouts
+    plugins: Mapping[str, Plugin]
+    """By name."""
+
+
+def load(registry: Registry, folder: Path, preset: str, views: Sequence[type[View]]) -> UserConfig:
+    """Read the files of a folder; each is optional.
+
+    Raises:
+        Misconfigured: a file cannot be read or is invalid.
+    """
+    source = toml_source.read(folder / plugins.FILE)
+    own = plugins.read(source, [view.word for view in views])
+    registry.add(*(plugin.action for plugin in own))
+    keys = keymap.load(registry, folder / keymap.FILE, preset)
+    places = [frozenset({"global", *view.scopes, view.word}) for view in views]
+    for plugin in own:
+        if reason := keymap.clash(plugin.action, keys, registry, places):
+            raise plugins.clash(source, plugin.name, reason)
+    keys = replace(keys, own=keys.own | {plugin.action.id for plugin in own})
+    listings = [view.word for view in views if "list" in view.scopes]
+    looks = layouts.layouts_of(toml_source.read(folder / layouts.FILE), listings)
+    return UserConfig(registry, keys, looks, {plugin.name: plugin for plugin in own})

@@ -1,0 +1,247 @@
+"""Base class of all views: what to read, how to show it, and which objects are selected."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from datetime import datetime
+from typing import Any, ClassVar, cast
+
+from textual.message import Message
+from textual.widget import Widget
+
+from flowctl.render.basics.lines import Span
+from flowctl.render.basics.tones import Tone
+from flowctl.tui.core.actions import Action
+from flowctl.tui.core.background_reads import Link, PeriodicReader, Read, Reading, is_outage
+from flowctl.tui.core.protocols import ViewScreen
+from flowctl.tui.core.targets import Target
+from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.widgets.canvas import Scrollable
+
+
+class View(Widget, inherit_bindings=False):
+    """The widget between the bars."""
+
+    DEFAULT_CSS = "View { height: 1fr; width: 1fr; layout: vertical; }"
+
+    word: ClassVar[str] = ""
+    """Its name in commands and breadcrumbs."""
+    also: ClassVar[tuple[str, ...]] = ()
+    """Synonyms of the name."""
+    words: ClassVar[str] = ""
+    """A description."""
+    signs: ClassVar[tuple[tuple[str, str], ...]] = ()
+    """Symbols with their meaning, for the help."""
+    key: ClassVar[str] = ""
+    """The digit that opens it, if any."""
+    scopes: ClassVar[frozenset[str]] = frozenset()
+    """Scopes whose keys are active beside the global ones and its own: `list`, `text`, `object` (it shows
+    objects), `pick` (there is a cursor on one)."""
+    period: float = 1.0
+    """Seconds between two reads; 0 reads once."""
+    needs: ClassVar[bool] = False
+    """Whether it needs an object."""
+    takes: ClassVar[bool] = False
+    """Whether it accepts an object: `:logs proc/parse` beside `:logs`."""
+    lasting: ClassVar[bool] = False
+    """Whether its last data is shown again when the user returns."""
+    one_network: ClassVar[bool] = False
+    """Whether it shows a single network: that of the object selected before."""
+    is_past: ClassVar[bool] = False
+    """Whether it shows a past moment: nothing can be changed meanwhile."""
+    actions: ClassVar[tuple[Action, ...]] = ()
+    """Its own actions, with its name as scope."""
+
+    body: Scrollable
+    """The widget that shows the data."""
+
+    class Fresh(Message, bubble=False):
+        """New data was read."""
+
+        def __init__(self, reading: Reading) -> None:
+            super().__init__()
+            self.reading = reading
+
+    def __init__(self, place: ViewPlace) -> None:
+        super().__init__()
+        self.place = place
+        self.reading = Reading()
+        self.answered = False
+        """Whether the first read has ended, successfully or not."""
+        self._feed: PeriodicReader | None = None
+        self._since: datetime | None = None
+
+    @property
+    def active_scopes(self) -> frozenset[str]:
+        """The scopes whose keys are active in its present state."""
+        return self.scopes
+
+    @property
+    def main_screen(self) -> ViewScreen:
+        """The main screen."""
+        return cast("ViewScreen", self.screen)
+
+    def reader(self) -> Read:
+        """Return the function that reads the data. It runs in a thread and must not use widgets."""
+        return lambda _control: None
+
+    def show(self, value: Any, *, stale: bool) -> None:
+        """Show data; `stale` if it may be outdated."""
+
+    def headline(self) -> list[Span]:
+        """Return the heading; before the first data the description, or the error."""
+        if self.reading.at is not None:
+            return self.heading()
+        if (error := self.reading.error) is None:
+            return [Span(self.words, Tone.DIM)]
+        again = "; retrying every second" if is_outage(error) else ""
+        return [Span(f"{error.message}{again}", Tone.BAD)]
+
+    def target(self) -> Target | None:
+        """Return the object under the cursor."""
+        return self.place.about
+
+    def targets(self) -> list[Target]:
+        """Return the selection: the marked objects, or the object under the cursor."""
+        found = self.target()
+        return [found] if found else []
+
+    def hidden(self) -> list[Target]:
+        """Return marked objects that the filter hides."""
+        return []
+
+    def heading(self) -> list[Span]:
+        """Return the line above the view."""
+        return [Span(self.words)]
+
+    def command(self) -> str:
+        """Return the equivalent command; empty if there is none."""
+        return ""
+
+    def memory(self) -> dict[str, Any]:
+        """Return the state to restore when the user returns."""
+        return {}
+
+    def recall(self, memory: Mapping[str, Any]) -> None:
+        """Restore a state returned by `memory`."""
+
+    def search_start(self) -> str:
+        """Return the present filter or search."""
+        return ""
+
+    def search(self, text: str) -> None:
+        """Filter or search; called for every key."""
+
+    def clear(self) -> bool:
+        """Clear the filter and the marks; return whether there were any."""
+        return False
+
+    def apply_user_config(self) -> None:
+        """Apply the user's own settings, which were read again."""
+
+    @property
+    def streams(self) -> bool:
+        """Whether it shows events immediately."""
+        return False
+
+    def staged_changed(self) -> None:
+        """Show staged changes at their objects."""
+
+    def staged(self) -> list[Span]:
+        """Return its own staged changes for the bottom bar."""
+        return []
+
+    # Common to all views
+
+    def compose(self) -> Iterator[Widget]:
+        """Create the widgets."""
+        yield self.body
+
+    def on_scrollable_moved(self) -> None:
+        """Update the bars."""
+        self.main_screen.changed()
+
+    def on_scrollable_opened(self) -> None:
+        """Open what was double-clicked."""
+        self.do_enter()
+
+    def on_scrollable_menu_requested(self) -> None:
+        """List the actions of what was clicked with the right button."""
+        self.main_screen.run(self.main_screen.cockpit.registry["actions"])
+
+    def do_enter(self) -> None:
+        """Open the object under the cursor."""
+        self.main_screen.navigation.do_enter()
+
+    def do_move(self, step: int) -> None:
+        """Move the cursor, or scroll."""
+        self.body.move(step)
+
+    def do_page(self, part: float) -> None:
+        """Move by a part of the page."""
+        self.body.move_lines(int(self.body.page * part))
+
+    def do_edge(self, side: int) -> None:
+        """Move to the beginning or to the end."""
+        self.body.edge(side)
+
+    def on_mount(self) -> None:
+        """Start reading."""
+        self._since = self.main_screen.now()
+        self.listen()
+        if self.reading.at is not None:
+            self.display_reading()
+
+    def listen(self) -> None:
+        """Start reading periodically."""
+        period = self.period or 3600.0
+        self._feed = PeriodicReader(self.main_screen.threads, self.reader(), period, self._deliver)
+
+    def _deliver(self, reading: Reading) -> None:
+        """Pass a reading to the thread of the screen."""
+        self.post_message(View.Fresh(reading))
+
+    def on_unmount(self) -> None:
+        """Stop reading."""
+        if self._feed:
+            self._feed.stop()
+
+    def on_view_fresh(self, event: Fresh) -> None:
+        """Show new data."""
+        self.reading = event.reading
+        self.display_reading()
+
+    def display_reading(self) -> None:
+        """Show the newest data with its present state."""
+        stale = not self.link().fresh
+        if self.reading.at is not None:
+            self.show(self.reading.value, stale=stale)
+        self.main_screen.changed()
+        if not self.answered:
+            self.answered = True
+            if self.reading.at is not None and (text := self.search_start()):
+                self.search(text)  # typed before there was anything to search
+            self.main_screen.typeahead.start()
+
+    def link(self) -> Link:
+        """Return the state of the shown data."""
+        if not self.period and self.reading.at:
+            return Link.CONNECTED
+        found = self.reading.link(self.main_screen.now(), self.period)
+        return Link.STREAMING if found is Link.CONNECTED and self.streams else found
+
+    def age(self) -> float:
+        """Return the seconds since the last data."""
+        since = self.reading.at or self._since
+        return (self.main_screen.now() - since).total_seconds() if since else 0.0
+
+    def read_again(self) -> None:
+        """Read again now, with the present options."""
+        self.read_later()
+        if self._feed:
+            self._feed.refresh()
+
+    def read_later(self) -> None:
+        """Use the present options when the data is read next."""
+        if self._feed:
+            self._feed.read, self._feed.period = self.reader(), self.period or 3600.0

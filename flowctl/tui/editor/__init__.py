@@ -1,0 +1,1 @@
+"""The editors of networks and processors, and trial runs of drafts."""

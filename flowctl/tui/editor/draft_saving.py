@@ -1,0 +1,82 @@
+"""Save a draft as a new recipe, in an existing recipe file, or as a diff of one."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+from flowctl.config.paths import expand
+from flowctl.errors import FlowError, InvalidInput
+from flowctl.recipe.editing.draft import Draft
+from flowctl.render.basics.lines import line
+from flowctl.render.basics.tones import Tone
+from flowctl.services.networks import recipe_files, recipes
+from flowctl.services.networks.recipe_files import DIFFS, Change
+from flowctl.services.networks.recipes import Recipe
+from flowctl.tui.core import saving
+from flowctl.tui.core.screen_protocols import PartScreen
+from flowctl.tui.widgets.prompt import Question
+
+_SHOWN = 30
+"""Maximum number of lines of a diff in the confirmation; the others are counted."""
+_TONES = {"+": Tone.GOOD, "-": Tone.BAD, "@": Tone.DIM}
+
+Attempt = Callable[[Callable[[], None]], None]
+"""Runs a function and reports its errors."""
+
+
+def ask(screen: PartScreen, draft: Draft, manager: str, attempt: Attempt) -> None:
+    """Ask for the file to save a draft in; `manager` is the recipe that the network was applied from."""
+
+    def done(place: str) -> None:
+        if place.strip():
+            attempt(lambda: _save(screen, draft, place.strip()))
+
+    start = manager if manager and _exists(manager) else f"{draft.network}.yaml"
+    hint = f"add {DIFFS[0]} for a diff of the file"
+    sign = "save the draft as a recipe to: "
+    screen.ask(Question(sign=sign, done=done, start=start, hint=hint))
+
+
+def _exists(place: str) -> bool:
+    try:
+        return expand(place).is_file()
+    except FlowError:
+        return False
+
+
+def _save(screen: PartScreen, draft: Draft, place: str) -> None:
+    screen.cockpit.refuse_remote("writing files")
+    if place.endswith(DIFFS):
+        recipe = place.removesuffix(Path(place).suffix)
+        if not _exists(recipe):
+            raise InvalidInput(f"there is no recipe {recipe}", remedy=f"enter FILE.yaml{DIFFS[0]}")
+        file = saving.save(place, recipe_files.changed(draft, recipe).diff)
+        screen.show_message(f"saved: {file}; to apply it: git apply {place}", Tone.GOOD)
+    elif _exists(place):
+        _change(screen, recipe_files.changed(draft, place))
+    else:
+        file = saving.save(place, recipes.text(Recipe(spec=draft.spec, source="")))
+        screen.show_message(f"saved: {file}", Tone.GOOD)
+
+
+def _change(screen: PartScreen, change: Change) -> None:
+    """Change a recipe file after a confirmation with the diff."""
+    if change.after == change.before:
+        screen.show_message(f"{change.file} contains these edits already", Tone.GOOD)
+        return
+    rows = change.diff.splitlines()[2:]
+    lines = [line((row, _TONES.get(row[:1], Tone.PLAIN))) for row in rows[:_SHOWN]]
+    if len(rows) > _SHOWN:
+        lines.append(line((f"  and {len(rows) - _SHOWN} more lines", Tone.DIM)))
+    screen.confirm(lines, partial(_write, screen, change), title=f"Change {change.file}?")
+
+
+def _write(screen: PartScreen, change: Change) -> None:
+    try:
+        change.write()
+    except FlowError as error:
+        screen.show_message(error.message, Tone.BAD)
+    else:
+        screen.show_message(f"changed: {change.file}", Tone.GOOD)

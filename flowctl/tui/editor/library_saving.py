@@ -1,0 +1,55 @@
+"""Save processors of the graph, with the plugs between them, as an entry of the library."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+
+from flowctl.errors import Refused
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.services.control import Control
+from flowctl.services.editing import library
+from flowctl.text.formatting import first_of
+from flowctl.tui.commands.action_runner import ActionRunner
+from flowctl.tui.core.screen_protocols import PartScreen
+from flowctl.tui.editor.draft_copies import selected
+from flowctl.tui.editor.network_editor import NetworkEditor, check_name
+from flowctl.tui.widgets.prompt import Question
+
+
+class LibrarySaving:
+    """Saves the marked processors, or the selected one, as the draft has them."""
+
+    def __init__(
+        self, screen: PartScreen, network_editor: NetworkEditor, action_runner: ActionRunner
+    ) -> None:
+        self._screen, self._network_editor = screen, network_editor
+        self._action_runner = action_runner
+
+    def do_save_to_library(self) -> None:
+        """Ask for the name of the entry."""
+        self._network_editor.attempt(self._ask)
+
+    def _ask(self) -> None:
+        source, chosen = selected(self._network_editor)
+
+        def done(text: str) -> None:
+            self._network_editor.attempt(partial(self._save, source, chosen, text.strip()))
+
+        self._screen.ask(
+            Question(
+                sign=f"save {first_of(chosen)} to the library as: ", done=done,
+                start=chosen[0] if len(chosen) == 1 else "",
+                hint="the name of an entry; a present one gets a new version",
+            )
+        )  # fmt: skip
+
+    def _save(self, source: NetworkSpec, chosen: Sequence[str], name: str) -> None:
+        if not name:
+            raise Refused("nothing was saved")
+        check_name(name)
+
+        def act(control: Control) -> str:
+            return f"library entry {library.save(control, name, source, chosen).address} saved"
+
+        self._action_runner.carry_out(act, library.add_command(name, source.name, chosen))

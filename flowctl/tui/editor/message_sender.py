@@ -1,0 +1,88 @@
+"""Send a message to the selected socket of the network in the graph."""
+
+from __future__ import annotations
+
+import json
+from functools import partial
+
+from msgspec.structs import replace
+
+from flowctl.errors import InvalidInput, Refused
+from flowctl.model.calls.inputs import ARGUMENTS
+from flowctl.model.calls.messages import Payload
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.render.basics.tones import Tone
+from flowctl.services.calls import calls
+from flowctl.services.calls.typed_inputs import needed_arguments, with_arguments
+from flowctl.services.control import Control
+from flowctl.services.networks import sockets
+from flowctl.tui.commands.action_runner import ActionRunner
+from flowctl.tui.core.screen_protocols import PartScreen
+from flowctl.tui.core.targets import line
+from flowctl.tui.editor.network_editor import NetworkEditor
+from flowctl.tui.editor.socket_menu import choose_socket
+from flowctl.tui.widgets.prompt import Question
+
+
+class MessageSender:
+    """Sends messages that the user types."""
+
+    def __init__(
+        self, screen: PartScreen, network_editor: NetworkEditor, action_runner: ActionRunner
+    ) -> None:
+        self._screen, self._network_editor = screen, network_editor
+        self._action_runner = action_runner
+
+    def do_send(self) -> None:
+        """Ask for a message, and send it to the selected socket."""
+        self._network_editor.attempt(self._choose)
+
+    def _choose(self) -> None:
+        editor = self._network_editor
+        if editor.view.draft:
+            raise Refused("a draft has no queues", remedy="t tries it, Enter applies it")
+        if not editor.view.link().fresh:
+            raise Refused("disconnected: nothing can be sent until the connection is back")
+        seen = editor.view.snapshot
+        assert seen is not None, "the data is fresh"
+        # With the copies of other networks, whose functions may need several arguments.
+        processors = tuple(processor.spec for processor in seen.live.processors)
+        running = replace(seen.spec, processors=processors)
+        choose_socket(self._screen, seen.spec, "Send to which socket?", partial(self._ask, running))
+
+    def _ask(self, spec: NetworkSpec, socket: str, typed: str = "") -> None:
+        names = needed_arguments(spec, socket)
+        what = f"JSON object with {', '.join(names)}" if names else 'JSON, such as {"id": 7}'
+        self._screen.ask(
+            Question(
+                sign=f"send to {socket}: ", hint=what, start=typed,
+                done=partial(self._read, spec, socket),
+            )
+        )  # fmt: skip
+
+    def _read(self, spec: NetworkSpec, socket: str, text: str) -> None:
+        """Send a typed message; an invalid one can be corrected."""
+        if not text.strip():
+            self._screen.show_message("nothing was sent")
+            return
+        try:
+            payload = with_arguments(spec, socket, calls.json_payload(text))
+        except InvalidInput as error:
+            self._screen.show_message(error.message, Tone.WARN)
+            self._ask(spec, socket, text)
+            return
+        address = f"{spec.name}/{socket}"
+
+        def act(control: Control) -> str:
+            (call_id,) = calls.send(control, sockets.find(control, address), [payload])
+            return f"sent to {socket}: call {call_id[:12]}"
+
+        self._action_runner.carry_out(act, line("flowctl", "send", address, *_words(payload)))
+
+
+def _words(payload: Payload) -> list[str]:
+    """Return a message as arguments of `flowctl send`."""
+    if payload.content_type != ARGUMENTS:
+        return [payload.body.decode()]
+    values = json.loads(payload.body)
+    return [f"--arg={name}={json.dumps(value)}" for name, value in values.items()]

@@ -1,0 +1,102 @@
+"""Text of the line above a graph: the selected item and the bottleneck. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from flowctl.graph.bottleneck import Limit, drains_in, fills_in
+from flowctl.graph.build import Graph
+from flowctl.graph.cursor import Item
+from flowctl.graph.labels import amount, rate, span
+from flowctl.graph.live import Overlay, PlugLive, ProcessorLive
+from flowctl.graph.renderer import NOTE
+from flowctl.model.summaries import Trend
+from flowctl.render.basics.lines import Span
+from flowctl.render.basics.tones import Tone
+from flowctl.services.monitoring.flow_graphs import Reading
+from flowctl.text.formatting import one_line, printable
+from flowctl.tui.graph.graph_rendering import box_tone, label_tone
+
+_WAYS = {Trend.GROWING: " ▲", Trend.SHRINKING: " ▼", Trend.STEADY: ""}
+
+_TROUBLE = (Tone.BAD, Tone.WARN)
+
+
+def problems(graph: Graph, overlay: Overlay) -> list[Item]:
+    """Return the processors and plugs of a graph that have problems."""
+    cards = [
+        Item(vertex.name)
+        for vertex in graph.vertices
+        if box_tone(overlay.processors.get(vertex.processor)) in _TROUBLE
+    ]
+    lines = [
+        Item(edge.name, True)
+        for edge in graph.edges
+        if label_tone(overlay.plugs.get(edge.name)) in _TROUBLE
+    ]
+    return [*cards, *lines]
+
+
+def about(graph: Graph, reading: Reading, item: Item) -> list[Span]:
+    """Return the description of the selected item."""
+    if item.is_edge:
+        edge = next(edge for edge in graph.edges if edge.name == item.name)
+        numbers = reading.overlay.plugs.get(edge.name)
+        name = edge.title or edge.name
+        found = [Span(f"{edge.source} > {edge.target}", Tone.HERE)]
+        if name not in ("", f"{edge.source}>{edge.target}"):
+            found.append(Span(f" {name}", Tone.NAME))
+        if edge.calls:
+            return [
+                *found,
+                Span("  canvas step: its messages wait in the queue of the socket", Tone.DIM),
+            ]
+        return [*found, Span(f"  {plug_text(numbers)}", label_tone(numbers))]
+    vertex = next(vertex for vertex in graph.vertices if vertex.name == item.name)
+    if "/" in vertex.name:
+        return [Span(vertex.name, Tone.HERE), Span("  in another network", Tone.DIM)]
+    known = reading.overlay.processors.get(vertex.processor)
+    facts = [Span(f"  {processor_text(known)}", box_tone(known))]
+    if vertex.note:
+        facts.append(Span(f"  {NOTE} {printable(one_line(vertex.note))}", Tone.DIM))
+    if reading.limit is None or reading.limit.processor != vertex.processor:
+        return [Span(vertex.name, Tone.HERE), *facts]
+    limits = Span(f"  limits the flow, {limit_text(reading.limit)}", Tone.WARN)
+    return [Span(vertex.name, Tone.HERE), limits, *facts]
+
+
+def plug_text(numbers: PlugLive | None) -> str:
+    """Return the numbers of a plug in words."""
+    if numbers is None:
+        return "no data"
+    waits = "?" if numbers.depth is None else f"{numbers.depth:,}"
+    parts = [f"{waits} waiting{_WAYS[numbers.trend]}"]
+    parts.append(f"in {rate(numbers.in_rate)}/s out {rate(numbers.out_rate)}/s")
+    full, empty = fills_in(numbers), drains_in(numbers)
+    if full is not None:
+        parts.append(f"full in {span(full)}")
+    elif empty:
+        parts.append(f"empty in {span(empty)}")
+    return "  ".join(parts)
+
+
+def processor_text(numbers: ProcessorLive | None) -> str:
+    """Return the numbers of a processor in words."""
+    return "  ".join(_processor(numbers)) if numbers else "no data"
+
+
+def _processor(numbers: ProcessorLive) -> Iterator[str]:
+    if numbers.status:
+        yield numbers.status
+    yield f"concurrency {numbers.concurrency}"
+    if numbers.utilisation is not None:
+        yield f"{100 * numbers.utilisation:.0f}% busy"
+    if numbers.failures:
+        yield f"!{amount(numbers.failures)} failed recently"
+    if numbers.lock:
+        yield numbers.lock
+
+
+def limit_text(limit: Limit) -> str:
+    """Return the remedy for a bottleneck, then its cause, as the end may be cut."""
+    return ": ".join(filter(None, (limit.advice, limit.reason)))

@@ -1,0 +1,1 @@
+"""Widgets and themes that know nothing of flowctl's objects."""

@@ -1,0 +1,175 @@
+"""The widget that paints lines and sends only changed cells to the terminal.
+
+Textual's table repaints itself completely for each changed cell, which takes 12 kB instead of a few
+hundred bytes per second.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import lru_cache
+from typing import Protocol, cast
+
+from rich.cells import cell_len, set_cell_size
+from rich.segment import Segment
+from rich.style import Style
+from textual import events
+from textual.geometry import Region
+from textual.message import Message
+from textual.strip import Strip
+from textual.widget import Widget
+
+from flowctl.render.basics.lines import EMPTY, Line, changes
+from flowctl.tui.widgets.themes import ColorTheme, to_ascii
+
+_FAR = 10**9
+"""More than any number of lines."""
+_RIGHT = 3
+"""The number of the right mouse button."""
+
+
+class Painter(Protocol):
+    """The part of the application that a canvas uses."""
+
+    color_theme: ColorTheme
+    ascii: bool
+    """Whether only ASCII characters are sent."""
+
+
+class Canvas(Widget, inherit_bindings=False):
+    """A widget that shows styled lines."""
+
+    DEFAULT_CSS = "Canvas { height: 1fr; width: 1fr; }"
+    over = ""
+    """The background style of every line, such as that of a bar."""
+
+    def __init__(self, name: str | None = None, id: str | None = None) -> None:  # noqa: A002
+        super().__init__(name=name, id=id)
+        self.lines: list[Line] = []
+
+    @property
+    def painter(self) -> Painter:
+        """The application."""
+        return cast("Painter", self.app)
+
+    def paint(self, lines: Sequence[Line]) -> None:
+        """Show new lines; unchanged cells are not repainted."""
+        fresh = list(lines)
+        width, height = self.size
+        dirty = [
+            Region(x, y, min(size if size >= 0 else width, width - x), 1)
+            for y, x, size in changes(self.lines, fresh)
+            if y < height and x < width
+        ]
+        self.lines = fresh
+        if dirty:
+            self.refresh(*dirty)
+
+    def render_line(self, y: int) -> Strip:
+        """Return a line in the format of Textual."""
+        found = self.lines[y] if y < len(self.lines) else EMPTY
+        painter = self.painter
+        return strip(
+            found, self.size.width, painter.color_theme, self.over, ascii_only=painter.ascii
+        )
+
+
+class Scrollable(Canvas):
+    """A window over many lines or items, moved by keys and the mouse wheel."""
+
+    class Moved(Message):
+        """The cursor or the visible part has moved."""
+
+    class Opened(Message):
+        """An item was double-clicked."""
+
+    class MenuRequested(Message):
+        """An item was clicked with the right button."""
+
+    @property
+    def page(self) -> int:
+        """The number of visible lines."""
+        return max(1, self.size.height)
+
+    def move(self, step: int) -> None:
+        """Move by some items."""
+
+    def move_lines(self, step: int) -> None:
+        """Move by approximately `step` lines."""
+        self.move(step)
+
+    def edge(self, side: int) -> None:
+        """Move to the beginning (-1) or to the end (1)."""
+        self.move(side * _FAR)
+
+    def on_click(self, event: events.Click) -> None:
+        """Request a menu for the clicked item, which the widget has selected before."""
+        if event.button == _RIGHT:
+            self.post_message(self.MenuRequested())
+
+    def on_mouse_scroll_down(self) -> None:
+        """Move down."""
+        self.move_lines(3)
+
+    def on_mouse_scroll_up(self) -> None:
+        """Move up."""
+        self.move_lines(-3)
+
+
+class Bar(Canvas):
+    """One line with a background."""
+
+    DEFAULT_CSS = "Bar { height: 1; }"
+    over = "bar"
+
+    class Clicked(Message):
+        """The bar was clicked."""
+
+        def __init__(self, bar: Bar, x: int) -> None:
+            super().__init__()
+            self.bar, self.x = bar, x
+
+    def on_click(self, event: events.Click) -> None:
+        """Report the clicked cell."""
+        self.post_message(self.Clicked(self, event.x))
+
+
+def strip(
+    shown: Line, width: int, color_theme: ColorTheme, under: str = "", *, ascii_only: bool = False
+) -> Strip:
+    """Return a line in exactly `width` cells."""
+    segments, room = [], width
+    for text, tone in shown.spans:
+        if room <= 0:
+            break
+        said = to_ascii(text) if ascii_only else text
+        size = len(said) if said.isascii() else cell_len(said)
+        if size > room:
+            said, size = set_cell_size(said, room), room
+        segments += _underlined(said, _style(color_theme.name, tone, under, shown.over))
+        room -= size
+    if room > 0:
+        segments.append(Segment(" " * room, _style(color_theme.name, "plain", under, shown.over)))
+    return Strip(segments, width)
+
+
+def _underlined(text: str, style: Style) -> list[Segment]:
+    """Return a text as segments; spaces at its ends are not underlined."""
+    if not style.underline or text == text.strip():
+        return [Segment(text, style)]
+    word, bare = text.strip(), style + _BARE
+    before = len(text) - len(text.lstrip())
+    after = len(text) - len(word) - before
+    parts = [(" " * before, bare), (word, style), (" " * after, bare)]
+    return [Segment(part, look) for part, look in parts if part]
+
+
+_BARE = Style(underline=False)
+
+
+@lru_cache(512)
+def _style(name: str, tone: str, under: str, over: str) -> Style:
+    from flowctl.render.basics.tones import Tone
+    from flowctl.tui.widgets.themes import THEMES
+
+    return THEMES[name].style(Tone(tone), under, over)

@@ -1,0 +1,213 @@
+"""The widget of listings: cursor, marks, order and filter; the cursor stays on its object."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+
+from textual import events
+
+from flowctl.render.basics.filters import EVERYTHING, Filter
+from flowctl.render.basics.lines import EMPTY, Line, Span, line
+from flowctl.render.basics.listing import (
+    Board,
+    ColumnSlot,
+    Row,
+    SortOrder,
+    arrange,
+    cut,
+    fit,
+    follow,
+    order_by,
+    widths,
+)  # fmt: skip
+from flowctl.render.basics.text_width import padded
+from flowctl.render.basics.tones import Tone
+from flowctl.tui.widgets.canvas import Scrollable
+
+
+class Grid(Scrollable):
+    """The rows of a listing below their column titles."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.board = Board("")
+        self.rows: tuple[Row, ...] = ()
+        """The visible rows, in order."""
+        self.order = SortOrder()
+        self.filter: Filter = EVERYTHING
+        self.wide = self.faults = self.stale = False
+        self.at = self.top = 0
+        self.marks: dict[str, Row] = {}
+        """By key; a marked row may be hidden by the filter."""
+        self.chips: Mapping[str, tuple[str, str]] = {}
+        """Key of a row to (key of a column, text) that is staged and not applied."""
+        self.remembered = ""
+        """Key of a row that the cursor moves to as soon as it exists."""
+        self.excuse: Callable[[], str] = lambda: ""
+        """Returns why there are no rows."""
+        self._widths: dict[str, int] = {}
+        self._slots: list[ColumnSlot] = []
+
+    @property
+    def row(self) -> Row | None:
+        """The row under the cursor."""
+        return self.rows[self.at] if self.at < len(self.rows) else None
+
+    @property
+    def key(self) -> str:
+        """The key of the row that the cursor is on, or will move to; empty if there is none."""
+        return self.remembered or (self.row.key if self.row else "")
+
+    @property
+    def page(self) -> int:
+        """The number of rows that fit."""
+        return max(1, self.size.height - 1)
+
+    def set_board(self, board: Board, *, stale: bool = False) -> None:
+        """Show new data."""
+        if board.kind != self.board.kind or board.columns != self.board.columns:
+            self._widths = {}
+        self.board, self.stale = board, stale
+        if self.marks:
+            present = {row.key: row for row in board.rows}
+            self.marks = {key: present[key] for key in self.marks if key in present}
+        self.sift()
+
+    def sift(self) -> None:
+        """Sort and filter again; keep the cursor on its object."""
+        before = [row.key for row in self.rows]
+        here = self.row.key if self.row else ""
+        self.rows = self.arranged()
+        after = [row.key for row in self.rows]
+        if self.remembered and self.remembered in after:
+            self.at, self.remembered = after.index(self.remembered), ""
+        else:
+            self.at = follow(before, here, after)
+        self.draw()
+
+    def arranged(self) -> tuple[Row, ...]:
+        """Return the rows that match the filter, in order."""
+        return arrange(self.board, self.filter, self.order, faults=self.faults)
+
+    def draw(self) -> None:
+        """Paint the visible rows."""
+        self.at = max(0, min(self.at, len(self.rows) - 1))
+        self.top = max(0, min(self.top, self.at, len(self.rows) - self.page))
+        self.top = max(self.top, self.at - self.page + 1)
+        if self.size.width:
+            seen = self.rows[self.top : self.top + self.page]
+            self._widths = widths(self.board, seen, self._widths)
+            room = self.size.width - 1
+            slots = fit(self.board, self._widths, room, wide=self.wide, shown=self.rows)
+            self._slots = slots
+            rows = [self._line(row, slots) for row in seen] or self._nothing()
+            self.paint([self._titles(slots), *rows])
+        self.post_message(self.Moved())
+
+    def _nothing(self) -> list[Line]:
+        """Return the lines for an empty listing; before the first data there are none."""
+        return [EMPTY, line("  ", (self.excuse(), Tone.DIM))] if self.board.kind else []
+
+    def _titles(self, slots: list[ColumnSlot]) -> Line:
+        shown = []
+        for slot in slots:
+            column = self.board.columns[slot.index]
+            title = column.title
+            if column.key and column.key == self.order.column:
+                title += "▼" if self.order.reverse else "▲"
+            shown.append(title)
+        return Line((Span(" "), *_placed(slots, shown, [Tone.HEAD] * len(slots))))
+
+    def _line(self, row: Row, slots: list[ColumnSlot]) -> Line:
+        cells = [row.cells[slot.index] for slot in slots]
+        tones = [row.tones[slot.index] for slot in slots]
+        if chip := self.chips.get(row.key):
+            keys = [self.board.columns[slot.index].key for slot in slots]
+            if chip[0] in keys:
+                at = keys.index(chip[0])
+                cells[at], tones[at] = chip[1], Tone.CHIP
+        marked = row.key in self.marks
+        over = "cursor" if row is self.row else "marked" if marked else "stale" * self.stale
+        mark = Span("*" if marked else " ", Tone.WARN)
+        return Line((mark, *_placed(slots, cells, tones)), over)
+
+    def move(self, step: int) -> None:
+        """Move the cursor; it stays within the rows."""
+        self.at = max(0, min(self.at + step, len(self.rows) - 1))
+        self.remembered = ""
+        self.draw()
+
+    def mark(self, rows: tuple[Row, ...] | None = None) -> None:
+        """Mark these rows, or toggle the one under the cursor and move down."""
+        if rows is not None:
+            self.marks |= {row.key: row for row in rows}
+        elif self.row is not None:
+            if self.marks.pop(self.row.key, None) is None:
+                self.marks[self.row.key] = self.row
+            self.at, self.remembered = self.at + 1, ""
+        self.draw()
+
+    def mark_range(self) -> None:
+        """Mark from the nearest marked row above (or below) to the cursor."""
+        marked = [n for n, row in enumerate(self.rows) if row.key in self.marks]
+        above = [n for n in marked if n < self.at]
+        start = above[-1] if above else next((n for n in marked if n > self.at), self.at)
+        first, last = min(start, self.at), max(start, self.at)
+        self.mark(self.rows[first : last + 1])
+
+    def unmark(self) -> None:
+        """Unmark all rows."""
+        self.marks = {}
+        self.draw()
+
+    def meant(self) -> list[Row]:
+        """Return the selection: the visible marked rows, or the one under the cursor if none is marked.
+
+        It is empty if the filter hides all marked rows, because the cursor is then on another one.
+        """
+        if self.marks:
+            return [row for row in self.rows if row.key in self.marks]
+        return [self.row] if self.row else []
+
+    def hidden_marks(self) -> list[Row]:
+        """Return the marked rows that the filter hides."""
+        shown = {row.key for row in self.rows}
+        return [row for key, row in self.marks.items() if key not in shown]
+
+    def on_resize(self) -> None:
+        """Fit the columns into the new width."""
+        self._widths = {}
+        self.draw()
+
+    def on_click(self, event: events.Click) -> None:
+        """Select the clicked row; open it after a double click. A click on a title sorts, another reverses the order."""
+        if not event.y:
+            self.sort_at(event.x - 1)
+        elif self.top + event.y - 1 < len(self.rows):
+            self.move(self.top + event.y - 1 - self.at)
+            if event.chain == 2:
+                self.post_message(self.Opened())
+
+    def sort(self, order: SortOrder) -> None:
+        """Change the order, and move to the first row."""
+        self.order = order
+        self.sift()
+        self.move(-self.at)
+
+    def sort_at(self, x: int) -> None:
+        """Sort by the column at a position."""
+        for slot in reversed(self._slots):
+            if x >= slot.x:
+                self.sort(order_by(self.board.columns, slot.key, self.order))
+                return
+
+
+def _placed(slots: list[ColumnSlot], cells: list[str], tones: list[Tone]) -> list[Span]:
+    """Return cells at the positions of their columns."""
+    spans, x = [], 0
+    for slot, cell, tone in zip(slots, cells, tones, strict=True):
+        text = cut(cell, slot.width, slot.key)
+        text = padded(text, slot.width, right=slot.right)
+        spans += [Span(" " * (slot.x - x)), Span(text, tone)] if slot.x > x else [Span(text, tone)]
+        x = slot.x + slot.width
+    return spans

@@ -1,0 +1,153 @@
+"""A widget for logs; only the visible lines are laid out.
+
+While it follows, the newest line is at the bottom. After scrolling up, new lines do not move the text.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+
+from flowctl.render.basics.lines import Line, cut_off
+from flowctl.render.cluster.log_lines import Book, LineFilter, LogLine, Style, names_width, place_of
+from flowctl.tui.widgets.canvas import Scrollable
+from flowctl.tui.widgets.pager import cut, found_in, wrapped
+
+
+class Scroll(Scrollable):
+    """A window over buffered log lines."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.book, self.sieve, self.style_of = Book(), LineFilter(), Style()
+        self.shown: list[LogLine | None] = []
+        """The lines that match the filter, oldest first."""
+        self.follow, self.wrap = True, False
+        self.hit: LogLine | None = None
+        """The current match."""
+        self.matches = 0
+        self._top, self._left = 0, 0
+        self._sought: int | None = None
+        """The line to scroll to as soon as the size is known."""
+
+    def lay_out(self) -> None:
+        """Filter the lines again; keep the position unless it follows new lines."""
+        anchor = next((told for told in self.shown[self._top :] if told is not None), None)
+        self.shown = self.sieve.chosen(self.book.lines)
+        self.matches = sum(map(self.sieve.finds, self.book.lines)) if self.sieve.pattern else 0
+        if not self.follow:
+            self._top = place_of(self.shown, anchor)
+        self.draw()
+
+    def draw(self) -> None:
+        """Paint the visible lines."""
+        if not self.size.width:
+            return
+        style = replace(self.style_of, names=names_width(self.book.lines, self.size.width))
+        if self.follow:
+            self._top = self._last_top(style)
+        self._top = max(0, min(self._top, self._last_top(style)))
+        painted: list[Line] = []
+        for told in self.shown[self._top :]:
+            painted += self._rows(told, style)
+            if len(painted) >= self.page:
+                break
+        # At the end, the newest line is completely visible, and the first one may be cut.
+        self.paint(
+            painted[-self.page :] if self._top >= self._last_top(style) else painted[: self.page]
+        )
+        self.post_message(self.Moved())
+
+    def _rows(self, told: LogLine | None, style: Style) -> list[Line]:
+        found = style.line(told, self.size.width)
+        if self.wrap:
+            found = [piece for line in found for piece in wrapped(line, self.size.width)]
+        elif self._left:
+            found = [replace(line, spans=cut(line.spans, self._left)) for line in found]
+        if self.sieve.pattern and told is not None:
+            found = [found_in(line, self.sieve.pattern) for line in found]
+        found = [cut_off(line, self.size.width) for line in found]
+        if told is not None and told is self.hit:
+            found = [replace(line, over="cursor") for line in found]
+        return found
+
+    def _last_top(self, style: Style) -> int:
+        """Return the first line of the last page."""
+        room, at = self.page, len(self.shown)
+        while at > 0 and room > 0:
+            at -= 1
+            room -= len(self._rows(self.shown[at], style)) if self.wrap or style.pretty else 1
+        return at
+
+    def move(self, step: int) -> None:
+        """Scroll; scrolling up stops following."""
+        if step < 0:
+            self.follow = False
+        self._top += step
+        self.draw()
+
+    def edge(self, side: int) -> None:
+        """Go to the beginning, or to the end and follow new lines."""
+        self.follow = side > 0
+        self._top = 0
+        self.draw()
+
+    def shift(self, step: int) -> None:
+        """Scroll to the side."""
+        self._left = max(0, self._left + step)
+        self.draw()
+
+    def find(self, step: int) -> bool:
+        """Go to the next (-1: previous) matching line, wrapping around; return whether there is one."""
+        count = len(self.shown)
+        start = self._start(step)
+        for distance in range(1, count + 1):
+            at = (start + distance * step) % count
+            told = self.shown[at]
+            if told is not None and self.sieve.finds(told):
+                self._go_to(at)
+                return True
+        return False
+
+    def back_to(self, pattern: re.Pattern[str]) -> bool:
+        """Go to the previous line that matches a pattern, with the lines before it visible; return whether there is one."""
+        known = [n for n, other in enumerate(self.shown) if other is self.hit and other is not None]
+        begin = known[0] if known else len(self.shown)
+        for at in range(begin - 1, -1, -1):
+            told = self.shown[at]
+            if told is not None and pattern.search(told.text):
+                self.hit, self.follow = told, False
+                self._stand_on(at)
+                return True
+        return False
+
+    def _stand_on(self, at: int) -> None:
+        self._sought = None if self.size.height else at
+        self._top = max(0, at - 2 * self.page // 3)
+        self.draw()
+
+    def _start(self, step: int) -> int:
+        if self.hit is not None and any(told is self.hit for told in self.shown):
+            return next(n for n, told in enumerate(self.shown) if told is self.hit)
+        # While following, search from the newest line; otherwise from the top of the page.
+        return len(self.shown) if self.follow and step < 0 else self._top - (step > 0)
+
+    def _go_to(self, at: int) -> None:
+        self.hit = self.shown[at]
+        self.follow = False
+        if not self._top <= at < self._top + self.page - 1:
+            self._top = max(0, at - self.page // 3)
+        self.draw()
+
+    def text(self) -> str:
+        """Return the lines that match the filter as plain text."""
+        style = replace(self.style_of, names=names_width(self.book.lines, 200))
+        rows = [row for told in self.shown for row in style.line(told, 40)]
+        return "".join(f"{row.text.rstrip()}\n" for row in rows)
+
+    def on_resize(self) -> None:
+        """Lay out for the new size."""
+        if self._sought is None:
+            self.draw()
+        else:
+            self._stand_on(self._sought)

@@ -1,0 +1,1 @@
+"""Placement and scaling of processors, and the health of agents."""

@@ -1,0 +1,127 @@
+"""Monitors agents, cleans up after lost hosts, and records the health of processors."""
+
+from __future__ import annotations
+
+import logging
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from typing import TypeVar
+
+from flowctl.clock import within
+from flowctl.model.cluster.fleet import Agent, Deployment, Worker
+from flowctl.model.cluster.placement import Fleet
+from flowctl.model.states import AgentStatus, Desired
+from flowctl.planning.cut_off import plan_around, stalled
+from flowctl.planning.free_capacity import is_gone
+from flowctl.planning.health import Health, health
+from flowctl.planning.liveness import LastBeat, judge, record_beats
+from flowctl.planning.placement import Plan, Unplaced
+from flowctl.services.cluster import obstacles
+from flowctl.services.control import Control
+from schedulerd.policy import Policy
+
+log = logging.getLogger(__name__)
+
+Claim = TypeVar("Claim", Deployment, Worker)
+AVOIDED_FOR = 300.0
+"""Seconds for which no work is moved to an agent that was cut off: it would move back and forth."""
+
+
+class AgentMonitor:
+    """Heartbeats seen in one term; a new leader starts with a full grace period for all agents."""
+
+    def __init__(self, control: Control, policy: Policy, term: int) -> None:
+        self._control = control
+        self._fleet = control.store.fleet
+        self._clock = control.clock
+        self._policy = policy
+        self._term = term
+        self._beats: dict[str, LastBeat] = {}
+
+    def mark(self, agents: Sequence[Agent]) -> int:
+        """Mark suspect and lost agents; return the number of changes."""
+        now = self._clock.monotonic()
+        self._beats = record_beats(self._beats, [(a.name, a.heartbeat_at) for a in agents], now)
+        verdict = judge(
+            agents,
+            self._beats,
+            now,
+            suspect_after=self._policy.suspect_after,
+            lost_after=self._policy.lost_after,
+        )
+        if (verdict.suspect or verdict.lost) and obstacles.database(self._control):
+            self._beats = {}  # agents cannot write their heartbeats either
+            return 0
+        for status, names in (
+            (AgentStatus.SUSPECT, verdict.suspect),
+            (AgentStatus.LOST, verdict.lost),
+        ):
+            if names:
+                log.warning("%s: %s", status, ", ".join(names))
+                self._fleet.mark_agents(names, status, term=self._term)
+        return len(verdict.suspect) + len(verdict.lost)
+
+
+class CutOffAgents:
+    """Agents whose workers cannot work although this scheduler reaches the broker, in one term."""
+
+    def __init__(self, control: Control, policy: Policy) -> None:
+        self._control = control
+        # Workers need most of the other half to notice a silent broker.
+        self._patience = policy.lost_after / 2
+        self._since: dict[str, float] = {}
+        self._last: dict[str, float] = {}
+        """When each agent was last found to be cut off."""
+
+    def plan(self, fleet: Fleet) -> Plan:
+        """Return the plan for a fleet; it moves work away from these agents where others have room."""
+        names, now = stalled(fleet), self._control.clock.monotonic()
+        with within(0.0):
+            if names and obstacles.blocked(self._control)[0]:
+                names = set()  # no agent would do better
+        self._since = {name: self._since.get(name, now) for name in names}
+        cut_off = {name for name, since in self._since.items() if now - since >= self._patience}
+        if new := cut_off - self._last.keys():
+            log.warning("cannot work: %s", ", ".join(sorted(new)))
+        self._last = {name: at for name, at in self._last.items() if now - at < AVOIDED_FOR}
+        self._last |= dict.fromkeys(cut_off, now)
+        return plan_around(fleet, cut_off, names | self._last.keys())
+
+
+def finish_retired(control: Control, fleet: Fleet) -> int:
+    """Finish retired deployments on hosts that cannot do it themselves; return their number."""
+    agents = {agent.name: agent for agent in fleet.agents}
+    left = [
+        deployment
+        for deployment in fleet.deployments
+        if deployment.requested_status is Desired.REMOVED and is_gone(agents.get(deployment.agent))
+    ]
+    for deployment in left:
+        control.store.fleet.finish(deployment.name, deployment.network)
+    return len(left)
+
+
+def write_health(control: Control, fleet: Fleet, unplaced: Iterable[Unplaced]) -> list[Health]:
+    """Record the health of all processors where it changed; return it for all."""
+    lacks = {(gap.network, gap.processor): gap.reason for gap in unplaced}
+    deployments = _grouped(fleet.deployments)
+    workers = _grouped(fleet.workers)
+    seen: dict[tuple[str, str], Health] = {}
+    for processor in fleet.processors:
+        key = (processor.network, processor.name)
+        seen[key] = health(processor, deployments[key], workers[key], lacks.get(key, ""))
+    news = {
+        (processor.network, processor.name): found
+        for processor, found in zip(fleet.processors, seen.values(), strict=True)
+        if found != Health.of(processor)
+    }
+    if news:
+        control.store.flows.settle(news)
+    return list(seen.values())
+
+
+def _grouped(rows: Iterable[Claim]) -> dict[tuple[str, str], list[Claim]]:
+    groups: dict[tuple[str, str], list[Claim]] = defaultdict(list)
+    for row in rows:
+        groups[row.network, row.processor].append(row)
+    return groups

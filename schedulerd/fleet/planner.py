@@ -1,0 +1,118 @@
+"""One run of the planner: monitor agents, plan, place, record health."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Sequence
+
+from msgspec import Struct
+
+from flowctl import failpoints
+from flowctl.model.cluster.fleet import Agent
+from flowctl.model.cluster.placement import Fleet, PlacementStep
+from flowctl.model.states import AgentStatus
+from flowctl.planning.health import Health
+from flowctl.planning.placement import Plan
+from flowctl.services.control import Control
+from flowctl.text.formatting import plural
+from schedulerd.fleet import fleet_health
+from schedulerd.fleet.copies import CopyUpdater
+from schedulerd.policy import Policy
+
+log = logging.getLogger(__name__)
+
+STEPS_PER_TRANSACTION = 2500
+"""Maximum steps in one transaction, which blocks other writers of SQLite."""
+MAX_STEPS = 10_000
+"""Maximum steps in one run, so that the daemon renews its watchdog in between."""
+
+
+class PlannerRun(Struct, frozen=True, kw_only=True):
+    """The result of one run."""
+
+    revision: int
+    restless: bool
+    """Something is changing, so the next run should come soon."""
+    placed: int
+    sentence: str
+
+
+class Planner:
+    """Reconciles the fleet with the desired state, in one term."""
+
+    def __init__(self, control: Control, policy: Policy, term: int, *, observe: bool) -> None:
+        self._control = control
+        self._term = term
+        self._observe = observe
+        self._watch = fleet_health.AgentMonitor(control, policy, term)
+        self._cut_off = fleet_health.CutOffAgents(control, policy)
+        self._copies = CopyUpdater(control)
+
+    def look(self) -> PlannerRun:
+        """Bring the fleet one step nearer to the desired state.
+
+        Raises:
+            Conflict: another scheduler leads.
+        """
+        fleet = self._control.store.fleet.snapshot()
+        if self._watch.mark(fleet.agents) + fleet_health.finish_retired(self._control, fleet):
+            fleet = self._control.store.fleet.snapshot()
+        if not self._observe:
+            self._copies.run(fleet)
+        wanted = self._cut_off.plan(fleet)
+        placed = self._place(wanted.steps)
+        seen = fleet_health.write_health(self._control, fleet, wanted.unplaced)
+        settled = all(
+            verdict.is_settled(processor)
+            for verdict, processor in zip(seen, fleet.processors, strict=True)
+        )
+        return PlannerRun(
+            revision=fleet.revision,
+            restless=not settled or placed > 0,
+            placed=placed,
+            sentence=describe(fleet, wanted, seen, placed, observe=self._observe),
+        )
+
+    def _place(self, steps: Sequence[PlacementStep]) -> int:
+        """Execute the first steps in short transactions, and return their number.
+
+        The remaining ones are planned again in the next run, which follows at once.
+        """
+        if self._observe:
+            return 0
+        taken = 0
+        for first in range(0, min(len(steps), MAX_STEPS), STEPS_PER_TRANSACTION):
+            together = steps[first : first + STEPS_PER_TRANSACTION]
+            rejected = self._control.store.fleet.place(together, term=self._term)
+            failpoints.reach("scheduler.placed")
+            for step, reason in rejected:
+                log.warning("cannot place %s on %s: %s", step.deployment, step.agent, reason)
+            taken += len(together) - len(rejected)
+        return taken
+
+
+def describe(
+    fleet: Fleet, wanted: Plan, seen: Sequence[Health], placed: int, *, observe: bool
+) -> str:
+    """Return a summary of a run in one sentence."""
+    parts = [_hosts(fleet.agents), _cpus(fleet.agents, seen)]
+    if placed:
+        parts.append(f"changed {plural(placed, 'deployment')}")
+    if observe and wanted.steps:
+        parts.append(f"would change {plural(len(wanted.steps), 'deployment')}")
+    if wanted.unplaced:
+        first = wanted.unplaced[0]
+        more = f" (and {len(wanted.unplaced) - 1} more)" if len(wanted.unplaced) > 1 else ""
+        parts.append(f"{first.processor} {first.reason}{more}")
+    return f"{'observing' if observe else 'leading'}: {', '.join(parts)}"
+
+
+def _hosts(agents: Sequence[Agent]) -> str:
+    well = sum(agent.status is AgentStatus.RUNNING for agent in agents)
+    text = plural(len(agents), "agent")
+    return text if well == len(agents) else f"{text} ({well} running)"
+
+
+def _cpus(agents: Sequence[Agent], seen: Sequence[Health]) -> str:
+    offered = sum(agent.cpus for agent in agents if agent.status is AgentStatus.RUNNING)
+    return f"{sum(health.running for health in seen)} of {offered} slots in use"

@@ -1,0 +1,1 @@
+"""Measurements, alerts, export of events, and retention."""

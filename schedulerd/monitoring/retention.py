@@ -1,0 +1,57 @@
+"""Deletes records older than their retention time, within a limited share of the time."""
+
+from __future__ import annotations
+
+import logging
+from datetime import datetime, timedelta
+
+from flowctl.clock import Clock
+from flowctl.model.cluster.retention import AGES
+from flowctl.services.control import Control
+from flowctl.services.records import retention
+from schedulerd.policy import Policy
+
+MAX_TIME_SHARE = 0.5
+"""Maximum share of the time between two runs: deletion must keep up with new calls."""
+JUMP = timedelta(hours=1)
+DOUBT = 86_400.0
+"""Seconds for which a jump of the clock by more than `JUMP` is taken for an error."""
+
+log = logging.getLogger(__name__)
+
+
+class CautiousClock:
+    """A clock that follows a large jump forward only after a day: deleting cannot be undone."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._trusted: tuple[datetime, float] | None = None
+        self._has_warned = False
+
+    def now(self) -> datetime:
+        """Return the time, or what it would be without a recent jump forward."""
+        now, at = self._clock.now(), self._clock.monotonic()
+        if self._trusted is not None and (passed := at - self._trusted[1]) < DOUBT:
+            expected = self._trusted[0] + timedelta(seconds=passed)
+            if now - expected > JUMP:
+                if not self._has_warned:
+                    log.warning(
+                        "the clock jumped by %s; retention follows in a day", now - expected
+                    )
+                self._has_warned = True
+                return expected
+        self._trusted, self._has_warned = (now, at), False
+        return now
+
+    def monotonic(self) -> float:
+        """Return the seconds of a clock that never goes backwards."""
+        return self._clock.monotonic()
+
+
+def retire(control: Control, policy: Policy) -> int:
+    """Delete expired records and return the number; the rest is deleted next time."""
+    deadline = control.clock.monotonic() + MAX_TIME_SHARE * policy.retire_every
+    told = {kind: getattr(policy, f"keep_{kind}") for kind in AGES}
+    held = retention.follow(control, told)
+    found = retention.collect(control, held, deadline=deadline, with_cancellations=True)
+    return sum(collected.count for collected in found)

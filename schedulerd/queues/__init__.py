@@ -1,0 +1,1 @@
+"""Queues and the messages that no worker handles: declaration, outbox, expiry and requests."""

@@ -1,0 +1,155 @@
+"""Publishes messages left in the outbox by crashed senders, and returns calls with expired leases to queues."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping, Sequence
+from datetime import datetime, timedelta
+
+import msgspec
+
+from flowctl.broker.base import QueueSpec
+from flowctl.errors import PublishFailed
+from flowctl.model.calls.call_events import ORPHANED
+from flowctl.model.calls.calls import Event
+from flowctl.model.calls.messages import Outgoing
+from flowctl.model.networks.naming import DEAD, parked_queue
+from flowctl.services.control import Control
+from flowctl.services.networks import renames
+from schedulerd.flow_cache import FlowCache
+
+log = logging.getLogger(__name__)
+
+BATCH = 500
+PATIENCE = 10.0
+"""Seconds to wait for the broker's confirmations."""
+SETTLE = 20.0
+"""Seconds in which a living worker would have renewed a claim that looks expired."""
+
+
+def publish(control: Control, messages: Sequence[Outgoing]) -> dict[str, str]:
+    """Publish messages from the outbox and delete them there; return ids and reasons of refusals.
+
+    Refused messages stay for the next sweep.
+    """
+    refused: dict[str, str] = {}
+    try:
+        control.broker.publish(messages, timeout=PATIENCE)
+    except PublishFailed as error:
+        refused = error.reasons
+    _forget(control, [message for message in messages if message.message.id not in refused])
+    return refused
+
+
+def sweep(control: Control, flow_cache: FlowCache, now: datetime, age: float) -> int:
+    """Publish what has been in the outbox for more than `age` seconds; return the number.
+
+    Messages for a full queue do not block those for other queues.
+
+    Raises:
+        PublishFailed: the broker refused some messages, which stay in the outbox.
+    """
+    total = 0
+    kept: dict[str, str] = {}
+    stuck: set[str] = set()
+    before = now - timedelta(seconds=age)
+    while messages := control.store.traffic.unsent(before, BATCH, without=stuck):
+        if delayed := [message.repeated() for message in messages if message.delay]:
+            control.store.timers.adopt(delayed)
+            continue
+        refused = publish(control, [message.repeated() for message in messages])
+        left = [message for message in messages if message.message.id in refused]
+        total += len(messages) - len(left)
+        parked = _park(control, flow_cache, left, refused) if left else set()
+        kept |= {name: why for name, why in refused.items() if name not in parked}
+        stuck |= {message.queue for message in left if message.message.id not in parked}
+        if len(messages) < BATCH:
+            break
+    if kept:
+        raise PublishFailed(kept)
+    return total
+
+
+class LeasedCalls:
+    """Long calls that are held by a claim instead of a delivery, in one term.
+
+    Their expiry was written by the clock of another host. So a claim counts as expired only if it
+    also stays unchanged for a while; one without a worker is free at once.
+    """
+
+    def __init__(self, control: Control) -> None:
+        self._control = control
+        self._seen: dict[tuple[str, datetime], float] = {}
+
+    def reissue(self, now: datetime) -> int:
+        """Put calls of silent workers back into the outbox; return their number."""
+        moment = self._control.clock.monotonic()
+        claims = self._control.store.traffic.expired_claims(now, BATCH)
+        self._seen = {
+            key: self._seen.get(key, moment)
+            for key in ((claim.call_id, claim.expires_at) for claim in claims)
+        }
+        silent = [
+            claim
+            for claim in claims
+            if not claim.worker or moment - self._seen[claim.call_id, claim.expires_at] >= SETTLE
+        ]
+        if silent:
+            back = self._control.store.traffic.reissue(silent)
+            self._control.store.events.add([_orphaned(message, now) for message in back])
+            log.info("reassigned %d long calls of silent workers", len(silent))
+        return len(silent)
+
+
+def _orphaned(back: Outgoing, now: datetime) -> Event:
+    """Return the event that counts a lost start: a call that kills every worker fails in the end."""
+    message = back.message
+    return Event(
+        id=0, at=now, kind="call", object=message.id, action=ORPHANED,
+        note="its worker died during the call; it runs again on another one",
+        network=back.queue.partition(".")[0], run_id=message.run_id,
+    )  # fmt: skip
+
+
+def _park(
+    control: Control,
+    flow_cache: FlowCache,
+    messages: Sequence[Outgoing],
+    refused: Mapping[str, str],
+) -> set[str]:
+    """Move messages of deleted queues to the lost queue, or to that of a new name; return their ids."""
+    known = flow_cache.fresh().consumers
+    lost = [
+        message
+        for message in messages
+        if refused[message.message.id] == "unroutable" and message.queue not in known
+    ]
+    if not lost:
+        return set()
+    names = renames.present_names(control, sorted({message.queue for message in lost}))
+    moved = [
+        msgspec.structs.replace(message, queue=names[message.queue])
+        if names.get(message.queue, "").removesuffix(DEAD) in known
+        else _parked(message)
+        for message in lost
+    ]
+    parked = {message.queue for message in moved if message.message.reason == "unroutable"}
+    control.broker.declare([QueueSpec(name=name) for name in parked])
+    control.broker.publish(moved, timeout=PATIENCE)
+    _forget(control, lost)
+    log.warning(
+        "the queues of %d messages were deleted; moved them to %s", len(lost), moved[0].queue
+    )
+    return {message.message.id for message in lost}
+
+
+def _parked(outgoing: Outgoing) -> Outgoing:
+    message = msgspec.structs.replace(
+        outgoing.message, reason="unroutable", origin=outgoing.queue, again=True
+    )
+    return Outgoing(queue=parked_queue(outgoing.queue.partition(".")[0]), message=message)
+
+
+def _forget(control: Control, messages: Sequence[Outgoing]) -> None:
+    if messages:
+        control.store.traffic.sent(messages)

@@ -1,0 +1,193 @@
+"""Manages queues, and reads, moves and removes messages, for accounts that may not do it at the broker.
+
+The database accepts a request only if the account has the right to it. It is carried out by a separate
+thread, because a long queue takes minutes. If the leader dies meanwhile, the next one carries the request out
+again if that is harmless. For other requests it answers that they may have taken effect in part.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor, wait
+
+import msgspec
+
+from flowctl import decoding
+from flowctl.broker.base import QueueSpec
+from flowctl.errors import BrokerUnavailable, Denied, FlowError, NotFound, StateUnavailable
+from flowctl.failpoints import reach
+from flowctl.model.calls.messages import Message
+from flowctl.model.cluster.log_requests import Ask
+from flowctl.model.cluster.queue_requests import (
+    MOST_BYTES,
+    QueueAction,
+    QueueAnswer,
+    QueueRequest,
+    size_of,
+)
+from flowctl.model.networks.naming import is_trash, parked_queue
+from flowctl.services.control import Control
+from flowctl.services.queues import queue_contents, queues
+from flowctl.services.queues.bulk_move import SLICE
+
+log = logging.getLogger(__name__)
+
+THREADS = 4
+_ONCE = frozenset({QueueAction.PURGE, QueueAction.REMOVE, QueueAction.MOVE})
+"""What affects other messages if it is repeated. Repeated deletions of queues only count those that were left."""
+
+
+class QueueRequests:
+    """The requests of one term."""
+
+    def __init__(self, control: Control) -> None:
+        self._control = control
+        self._pool = ThreadPoolExecutor(THREADS, "queue-request")
+        self._running: set[Future[None]] = set()
+        self._late: deque[tuple[str, str]] = deque()
+        """Answers that the database did not accept yet, by the ID of their request."""
+        self._is_new = True
+
+    def run(self, term: int | None = None) -> int:
+        """Carry out new requests, and those of earlier leaders; return the number of new ones.
+
+        Raises:
+            Conflict: another leader follows that of `term`.
+        """
+        requests, now = self._control.store.queue_requests, self._control.clock.now()
+        if self._is_new:
+            for ask in requests.unanswered(now):
+                self._submit(self._resume, ask)
+            self._is_new = False
+        while self._late:
+            requests.answer(*self._late[0])
+            self._late.popleft()
+        found = requests.accept(now, term)
+        for ask in found:
+            self._submit(self._carry_out, ask)
+        return len(found)
+
+    @property
+    def is_late(self) -> bool:
+        """Whether an answer waits for the database."""
+        return bool(self._late)
+
+    def finish(self, timeout: float) -> None:
+        """Wait until all accepted requests are answered: the next leader takes others for interrupted."""
+        wait(tuple(self._running), timeout)
+
+    def _submit(self, act: Callable[[QueueRequest], QueueAnswer], ask: Ask) -> None:
+        running = self._pool.submit(self._answer, act, ask)
+        self._running.add(running)
+        running.add_done_callback(self._running.discard)
+
+    def _answer(self, act: Callable[[QueueRequest], QueueAnswer], ask: Ask) -> None:
+        try:
+            answer = act(decoding.decode(ask.body, QueueRequest))
+        except NotFound as error:
+            answer = QueueAnswer(error=error.message, remedy=error.remedy, missing=error.name)
+        except FlowError as error:
+            answer = QueueAnswer(error=error.message, remedy=error.remedy)
+        except Exception as error:  # the account would wait for the answer
+            log.exception("request %s of %s failed", ask.id, ask.asker)
+            answer = QueueAnswer(error=f"the scheduler failed: {error}", remedy="see its log")
+        text = msgspec.json.encode(answer).decode()
+        try:
+            self._control.store.queue_requests.answer(ask.id, text)
+        except StateUnavailable as error:
+            log.warning("cannot answer request %s of %s yet: %s", ask.id, ask.asker, error)
+            self._late.append((ask.id, text))
+        except FlowError as error:
+            log.warning("cannot answer request %s of %s: %s", ask.id, ask.asker, error)
+
+    def _resume(self, request: QueueRequest) -> QueueAnswer:
+        """Carry out a request that an earlier leader has accepted and not answered."""
+        if request.act in _ONCE:
+            return _unfinished(request, "the scheduler stopped during this request")
+        return self._carry_out(request)
+
+    def _carry_out(self, request: QueueRequest) -> QueueAnswer:
+        try:
+            answer = self._act(request)
+        except BrokerUnavailable as error:
+            if request.act not in _ONCE or isinstance(error, Denied):
+                raise
+            answer = _unfinished(request, error.message)
+        reach("scheduler.answering")
+        return answer
+
+    def _act(self, request: QueueRequest) -> QueueAnswer:
+        match request.act:
+            case QueueAction.PEEK:
+                queue, limit, offset = request.queues[0], request.limit, request.offset
+                found = queue_contents.peek(self._control, queue, limit=limit, offset=offset)
+                return QueueAnswer(messages=tuple(_fitting(found)))
+            case QueueAction.LOCATE:
+                return self._locate(request)
+            case _:
+                return QueueAnswer(count=self._change(request))
+
+    def _locate(self, request: QueueRequest) -> QueueAnswer:
+        position = self._control.broker.locate((request.ids or ("",))[0], request.queues)
+        # A delayed message may be for a queue that the account does not see.
+        if position is None or position.queue not in request.queues:
+            return QueueAnswer()
+        return QueueAnswer(messages=(position.message,), queue=position.queue, ahead=position.ahead)
+
+    def _change(self, request: QueueRequest) -> int:
+        """Change queues, and return the number of messages or queues that were moved or removed."""
+        control, (queue, *others) = self._control, request.queues
+        match request.act:
+            case QueueAction.PURGE:
+                return queue_contents.purge(control, queue)
+            case QueueAction.REMOVE:
+                return queue_contents.remove(control, queue, request.ids or ())
+            case QueueAction.MOVE:
+                count = queue_contents.move(
+                    control, queue, others[0], ids=request.ids, limit=request.limit
+                )
+                # A long queue is purged in several requests, and the trash is read after the last one.
+                if is_trash(others[0]) and (count < SLICE or not queues.waiting(control, [queue])):
+                    queue_contents.end_trashed(control, others[0])
+                return count
+            case QueueAction.DELETE:
+                return sum(control.broker.delete(name) for name in request.queues)
+            case QueueAction.EMPTY:
+                return queue_contents.delete_all(control, request.queues)
+            case _:
+                self._declare(request.queues)
+                return 0
+
+    def _declare(self, names: Sequence[str]) -> None:
+        """Declare queues of sockets and plugs as their recipe says, and those that belong to none."""
+        others = [
+            name for name in names if is_trash(name) or name == parked_queue(name.partition(".")[0])
+        ]
+        if others:
+            queues.declare(self._control, [QueueSpec(name=name) for name in others])
+        if len(others) < len(names):
+            queues.ensure(self._control, names)
+
+
+def _unfinished(request: QueueRequest, why: str) -> QueueAnswer:
+    """Return the answer to a request of which an unknown part has taken effect."""
+    source, *others = request.queues
+    remedy = f"see what is left, then repeat the command: flowctl queue peek {source}"
+    said = f"messages of {source} may have been deleted"
+    if request.act is QueueAction.MOVE:
+        said = f"messages of {source} may have been moved to {others[0]}"
+        if is_trash(others[0]):
+            remedy = "repeat the command, or restore the messages: flowctl undo"
+    return QueueAnswer(error=f"{why}: {said}", remedy=remedy)
+
+
+def _fitting(messages: Iterable[Message]) -> Iterator[Message]:
+    """Yield the first messages, as many as fit into an answer."""
+    size = 0
+    for message in messages:
+        size += size_of(message)
+        if size > MOST_BYTES and size > size_of(message):
+            return
+        yield message

@@ -1,0 +1,143 @@
+"""Finds messages that expired, lost their consumer, or were cancelled while nothing consumes them, and ends their calls.
+
+Neither broker reports an expiry, so the dead letters of sockets with a `ttl` are read when they have changed.
+While RabbitMQ lets a queue be read, users find it empty. So queues are read seldom, and not while one of them
+becomes shorter.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from math import inf
+
+from flowctl.model.calls.messages import Message
+from flowctl.model.networks.naming import DEAD
+from flowctl.model.states import ProcessorStatus
+from flowctl.services.control import Control
+from flowctl.services.networks import renames
+from flowctl.services.queues import orphaned_queues, queue_contents, queues, unrun_calls
+from schedulerd.flow_cache import CachedFlows, FlowCache
+
+INTERVAL = 1.0
+"""Seconds between runs."""
+ORPHANS_INTERVAL = 30.0
+"""Seconds between searches for queues without a consumer while no network changes."""
+COMMAND_PAUSE = 3.0
+"""Seconds that are left to a command which may be moving messages."""
+CANCELLED_AFTER = 2.0
+"""Seconds within which workers end the cancelled calls that they have received."""
+REREAD_AFTER = 300.0
+"""Seconds after which dead letters are read although no change was noticed."""
+_REST_FACTOR = 10
+"""A queue is read for at most about a tenth of the time."""
+
+
+@dataclass(slots=True)
+class _Watched:
+    """What is known of a queue that contains messages."""
+
+    count: int = 0
+    change: int = 0
+    """The latest change by a user, who may have removed as many messages as have arrived."""
+    due: float = inf
+    rests_until: float = -inf
+    seen: set[str] = field(default_factory=set)
+
+
+class UnrunCalls:
+    """The queues that were read in one term."""
+
+    def __init__(self, control: Control, flow_cache: FlowCache) -> None:
+        self._control, self._flow_cache = control, flow_cache
+        self._watched: dict[str, _Watched] = {}
+        self._undisturbed_at = -inf
+        self._orphans: set[str] = set()
+        self._revision, self._search_at = -1, -inf
+        self._cancellation, self._cancelled_at = 0, inf
+        """The position of the last cancellation, and when the queues are searched for the cancelled calls."""
+
+    def run(self) -> int:
+        """End the calls in queues that have changed; return the number of queues that were read."""
+        control, model = self._control, self._flow_cache.fresh()
+        self._end_cancelled(model)
+        expiring = {spec.dead_letter for spec in model.queues if spec.dead_letter}
+        names = expiring | self._find_orphans(model)
+        depths = queue_contents.depths(control, sorted(names)) if names else {}
+        counts = {
+            name: count for name, depth in depths.items() if (count := depth.ready + depth.delayed)
+        }
+        self._orphans &= {name for name, depth in depths.items() if depth.total}
+        self._note_changes(counts)
+        now = control.clock.monotonic()
+        due = [
+            name
+            for name, watched in self._watched.items()
+            if now >= max(watched.due, watched.rests_until, self._undisturbed_at)
+        ]
+        for name in due:
+            self._read(name, self._watched[name])
+        return len(due)
+
+    def _note_changes(self, counts: dict[str, int]) -> None:
+        """Decide from the lengths of the queues when they are read."""
+        now = self._control.clock.monotonic()
+        if any(counts.get(name, 0) < watched.count for name, watched in self._watched.items()):
+            self._undisturbed_at = now + COMMAND_PAUSE
+        self._watched = {name: self._watched.get(name) or _Watched() for name in counts}
+        latest = self._control.store.journal.entries(limit=1) if counts else []
+        change = latest[0].id if latest else 0
+        for name, watched in self._watched.items():
+            if counts[name] > watched.count and name.endswith(DEAD):
+                watched.due = now
+            elif (counts[name], change) != (watched.count, watched.change):
+                watched.due = min(watched.due, now + COMMAND_PAUSE)
+            watched.count, watched.change = counts[name], change
+
+    def _end_cancelled(self, model: CachedFlows) -> None:
+        """After cancellations, end those calls whose processor receives no messages now."""
+        control, now = self._control, self._control.clock.monotonic()
+        if model.revision != self._revision:  # each cancellation changes it
+            position = control.store.traffic.last_cancellation()
+            if position > self._cancellation:
+                self._cancellation, self._cancelled_at = position, now + CANCELLED_AFTER
+        if now < self._cancelled_at:
+            return
+        serving = {
+            (processor.network, processor.name)
+            for processor in control.store.flows.processors()
+            if processor.status is ProcessorStatus.RUNNING and not processor.closed
+        }
+        unserved = [queue for queue, owner in model.consumers.items() if owner not in serving]
+        for queue in queues.waiting(control, unserved):
+            unrun_calls.end_cancelled(control, queue, queues.browse(control, queue))
+        self._cancelled_at = inf
+
+    def _find_orphans(self, model: CachedFlows) -> set[str]:
+        """Return the queues without a consumer that may contain messages."""
+        control, now = self._control, self._control.clock.monotonic()
+        is_changed = model.revision != self._revision
+        if is_changed or now >= self._search_at:
+            names = [row.name for row in orphaned_queues.rows(control, "", model.owners)]
+            self._orphans = set(names) - renames.present_names(control, names).keys()
+            # Workers return the messages of a removed socket a moment later.
+            self._search_at = now + (COMMAND_PAUSE if is_changed else ORPHANS_INTERVAL)
+            self._revision = model.revision
+        return self._orphans
+
+    def _read(self, name: str, watched: _Watched) -> None:
+        began, is_dead = self._control.clock.monotonic(), name.endswith(DEAD)
+        seen: set[str] = set()
+        end = unrun_calls.end_expired if is_dead else unrun_calls.end_orphaned
+        end(self._control, name, self._pages(name, watched.seen, seen))
+        now = self._control.clock.monotonic()
+        watched.seen, watched.rests_until = seen, now + _REST_FACTOR * (now - began)
+        watched.due = now + REREAD_AFTER if is_dead else inf
+
+    def _pages(self, name: str, earlier: set[str], seen: set[str]) -> Iterator[list[Message]]:
+        """Yield the messages of a queue, except `earlier` ones whose records have expired or were deleted."""
+        for page in queues.browse(self._control, name):
+            seen.update(message.id for message in page)
+            known = [message.id for message in page if message.id in earlier]
+            skipped = set(known) - self._control.store.traffic.queued_again(known)
+            yield [message for message in page if message.id not in skipped]

@@ -1,0 +1,1 @@
+"""Firing the schedules of sockets."""
