@@ -1,4 +1,4 @@
-"""Interprets measurements: when a queue is empty or full, and which processor limits a flow."""
+"""Finds the processor that limits a flow."""
 
 from __future__ import annotations
 
@@ -6,8 +6,6 @@ import math
 from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
-
-from flowctl.graph.live import PlugLive
 
 BUSY = 0.9
 """Utilisation from which a processor counts as fully used."""
@@ -19,26 +17,6 @@ HELD = 30.0
 
 _NOTHING = 0.02
 """Lower rates, in calls per second, are remainders of a measurement."""
-
-
-def drains_in(numbers: PlugLive) -> float | None:
-    """Return the seconds until a plug is empty, or None where it does not shrink."""
-    if numbers.depth is None or numbers.in_rate is None or numbers.out_rate is None:
-        return None
-    speed = numbers.out_rate - numbers.in_rate
-    if numbers.depth <= 0 or speed <= 0:
-        return None
-    return numbers.depth / speed
-
-
-def fills_in(numbers: PlugLive) -> float | None:
-    """Return the seconds until a plug with a limit is full, or None where it does not fill."""
-    if numbers.depth is None or numbers.in_rate is None or numbers.out_rate is None:
-        return None
-    speed = numbers.in_rate - numbers.out_rate
-    if not numbers.limit or speed <= 0:
-        return None
-    return max(0.0, (numbers.limit - numbers.depth) / speed)
 
 
 class ProcessorLoad(Struct, frozen=True, kw_only=True):

@@ -7,7 +7,6 @@ from typing import Any
 
 from msgspec import structs
 
-from flowctl.graph.bottleneck import drains_in, fills_in
 from flowctl.graph.build import Edge, Graph, Vertex
 from flowctl.graph.live import Overlay
 from flowctl.text.formatting import printable
@@ -110,4 +109,4 @@ def _plug(overlay: Overlay, name: str) -> dict[str, Any] | None:
     if numbers is None:
         return None
     found = structs.asdict(numbers) | {"trend": numbers.trend.name.lower()}
-    return found | {"drains_in": drains_in(numbers), "full_in": fills_in(numbers)}
+    return found | {"drains_in": numbers.drains_in, "full_in": numbers.fills_in}

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-from flowctl.graph.bottleneck import drains_in, fills_in
 from flowctl.graph.build import Edge, Graph, Vertex
 from flowctl.graph.live import Overlay, PlugLive, ProcessorLive
 from flowctl.model.summaries import Trend
@@ -59,7 +58,7 @@ def _arrow(trend: Trend) -> str:
 
 
 def _outlook(numbers: PlugLive) -> str:
-    full, empty = fills_in(numbers), drains_in(numbers)
+    full, empty = numbers.fills_in, numbers.drains_in
     if full is not None:
         return f"full {span(full)}"
     return f"empty {span(empty)}" if empty else ""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 from flowctl.model.summaries import Trend
+from flowctl.planning import rates
 
 
 class PlugLive(Struct, frozen=True, kw_only=True):
@@ -20,6 +21,22 @@ class PlugLive(Struct, frozen=True, kw_only=True):
     limit: int = 0
     """Maximum length of its queue; 0 for no limit."""
 
+    @property
+    def drains_in(self) -> float | None:
+        """Seconds until its queue is empty; None if it does not shrink."""
+        return rates.seconds_until_empty(self.depth or 0, self._growth)
+
+    @property
+    def fills_in(self) -> float | None:
+        """Seconds until its queue is full; None if it does not fill."""
+        return rates.seconds_until_full(self.depth or 0, self._growth, self.limit)
+
+    @property
+    def _growth(self) -> float:
+        if self.depth is None or self.in_rate is None or self.out_rate is None:
+            return 0.0
+        return self.in_rate - self.out_rate
+
 
 class ProcessorLive(Struct, frozen=True, kw_only=True):
     """Measurements of a processor."""
@@ -34,6 +51,8 @@ class ProcessorLive(Struct, frozen=True, kw_only=True):
     """Why it limits its flow; empty if it does not."""
     lock: str = ""
     """Who locked it, when and why; empty if it is not locked."""
+    finding: str = ""
+    """Why it accepts no calls, or fewer than it should; empty if there is no such finding."""
 
     @property
     def concurrency(self) -> str:

@@ -99,38 +99,3 @@ def is_cleared(rule: Rule, value: float) -> bool:
         edge = rule.below + band * abs(rule.below) if rule.clear is None else rule.clear
         return value >= edge
     return True
-
-
-class QueueTrend(Struct, frozen=True):
-    """Recent (time, messages) of a queue, oldest first, and since when it has been growing."""
-
-    lately: tuple[tuple[float, int], ...] = ()
-    since: float | None = None
-
-
-WINDOW = 60.0
-"""Seconds over which the growth of a queue is measured."""
-
-
-def add_measurement(level: QueueTrend, ready: int, now: float) -> QueueTrend:
-    """Return the trend of a queue with one more measurement."""
-    lately = (
-        *(past for past in level.lately if now - past[0] <= WINDOW),
-        (now, ready),
-    )
-    growing = ready > lately[0][1]
-    return QueueTrend(
-        lately, (lately[0][0] if level.since is None else level.since) if growing else None
-    )
-
-
-def seconds_until_full(level: QueueTrend, limit: int) -> float:
-    """Return the seconds until a queue is full at its present rate; infinity if never.
-
-    >>> seconds_until_full(QueueTrend(((0.0, 100), (60.0, 700))), 1000), seconds_until_full(QueueTrend(((0.0, 1),)), 1000)
-    (30.0, inf)
-    """
-    (begin, first), (end, last) = level.lately[0], level.lately[-1]
-    if not limit or last <= first or end <= begin:
-        return float("inf")
-    return max(0.0, (limit - last) * (end - begin) / (last - first))

@@ -19,13 +19,11 @@ from flowctl.model.states import AgentStatus, CallStatus, Desired
 from flowctl.planning.alert_rules import sentence
 from flowctl.planning.alerts import (
     Key,
-    QueueTrend,
     Subject,
-    add_measurement,
     judge,
-    seconds_until_full,
 )
 from flowctl.planning.health import should_run
+from flowctl.planning.rates import DepthHistory, seconds_until_full
 from flowctl.planning.schedule import next_due
 from flowctl.services.control import Control
 from flowctl.services.maintenance import certificates
@@ -59,7 +57,7 @@ class AlertMonitor:
         self._adaptors = adaptors
         self._term = term
         self._since: Mapping[Key, float] = {}
-        self._levels: dict[str, QueueTrend] = {}
+        self._histories: dict[str, DepthHistory] = {}
         self._blocked_since: float | None = None
         self._certificates: dict[str, Certificate] = {}
         self._certificates_read_at = -inf
@@ -123,13 +121,13 @@ class AlertMonitor:
 
     def _queues(self, model: CachedFlows, depths: Mapping[str, Depth]) -> Readings:
         now = self._control.clock.monotonic()
-        levels = {
-            name: add_measurement(self._levels.get(name, QueueTrend()), depth.ready, now)
+        histories = {
+            name: self._histories.get(name, DepthHistory()).add(depth.ready, now)
             for name, depth in depths.items()
         }
-        self._levels = levels
+        self._histories = histories
         return dict(
-            pair for spec in model.queues for pair in queue_readings(spec, depths, levels, now)
+            pair for spec in model.queues for pair in queue_readings(spec, depths, histories, now)
         )
 
     def _failed(self, now: datetime) -> Counter[tuple[str, str]]:
@@ -164,7 +162,7 @@ class AlertMonitor:
 
 
 def queue_readings(
-    spec: QueueSpec, depths: Mapping[str, Depth], levels: Mapping[str, QueueTrend], now: float
+    spec: QueueSpec, depths: Mapping[str, Depth], histories: Mapping[str, DepthHistory], now: float
 ) -> Iterator[tuple[Subject, float | None]]:
     """Yield the measurements of a queue; unknown while the broker is unavailable."""
     name = spec.name
@@ -174,12 +172,14 @@ def queue_readings(
     if name.endswith(".dead"):
         yield ("queue", network, name, "dead"), ready
         return
-    level = levels.get(name)
     yield ("queue", network, name, "ready"), ready
-    growing = None if level is None else now - level.since if level.since is not None else 0.0
+    growing = full = None
+    if depth and (history := histories.get(name)):
+        growing = 0.0 if history.growing_since is None else now - history.growing_since
+        seconds = seconds_until_full(depth.ready, history.growth, spec.max_length)
+        full = inf if seconds is None else seconds
     yield ("queue", network, name, "growing"), growing
     if spec.max_length:
-        full = None if level is None else seconds_until_full(level, spec.max_length)
         yield ("queue", network, name, "full_in"), full
 
 

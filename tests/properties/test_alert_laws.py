@@ -8,13 +8,11 @@ from hypothesis import strategies as st
 from flowctl.model.cluster.alerts import Rule
 from flowctl.planning.alerts import (
     Key,
-    add_measurement,
     exceeds_limit,
     is_cleared,
     judge,
-    seconds_until_full,
 )
-from flowctl.planning.alerts import QueueTrend as Queue
+from flowctl.planning.rates import DepthHistory, seconds_until_full
 
 RULE = Rule(name="deep", kind="queue", metric="ready", above=100, clear=50, hold=10, quiet=20)
 SUBJECT = ("queue", "shop", "q", "ready")
@@ -85,13 +83,13 @@ def test_what_is_gone_is_cleared_at_once_and_what_is_unknown_stays() -> None:
 
 @given(st.lists(st.integers(0, 50), min_size=1, max_size=40))
 def test_a_queue_grows_while_it_is_above_where_it_was_a_minute_ago(levels: list[int]) -> None:
-    queue = Queue()
+    queue = DepthHistory()
     for number, ready in enumerate(levels):
-        queue = add_measurement(queue, ready, 5.0 * number)
+        queue = queue.add(ready, 5.0 * number)
     lately = levels[-13:]
-    assert (queue.since is not None) == (lately[-1] > lately[0])
-    assert seconds_until_full(queue, 0) == float("inf")
-    assert seconds_until_full(queue, 10_000) > 0
+    assert (queue.growing_since is not None) == (lately[-1] > lately[0])
+    assert seconds_until_full(lately[-1], queue.growth, 0) is None
+    assert bool(seconds_until_full(lately[-1], queue.growth, 10_000)) == (lately[-1] > lately[0])
 
 
 @given(st.integers(1, 100))

@@ -25,7 +25,7 @@ from flowctl.model.networks.flow import Plug, Processor, Socket, Topology, Track
 from flowctl.model.networks.limits import RateScope
 from flowctl.model.networks.naming import nearest
 from flowctl.model.states import CallStatus, Desired
-from flowctl.model.summaries import Trend
+from flowctl.planning import rates
 from flowctl.planning.desired_concurrency import target_concurrency
 from flowctl.recipe.syntax import expression
 from flowctl.services.control import Control
@@ -37,9 +37,6 @@ SPAN = 20.0
 """The time range of rates in seconds; shorter for a flow that has just started."""
 UNCHANGED = timedelta(seconds=90)
 """Maximum age of a sample: the scheduler repeats unchanged ones every minute, or later under load."""
-_STEADY = 0.02
-"""A queue is steady if it changes by less than this part of its throughput."""
-_DONE = frozenset({CallStatus.FINISHED, CallStatus.FAILED, CallStatus.JOINED})
 
 
 @dataclass(frozen=True)
@@ -200,9 +197,9 @@ class Meter:
         depth, change = self._depth(queue), self._change(queue)
         return PlugLive(
             depth=depth,
-            in_rate=None if leaving is None else max(0.0, leaving + change),
+            in_rate=None if leaving is None else rates.arrival_rate(leaving, change),
             out_rate=leaving,
-            trend=_trend(change, leaving or 0.0),
+            trend=rates.trend(leaving or 0.0, change),
             limit=limit,
         )
 
@@ -253,7 +250,7 @@ class Meter:
         return grouped(self.workers, lambda worker: worker.processor)
 
     def _rate(self, paces: Sequence[InputRate]) -> float:
-        return sum(pace.calls for pace in paces if pace.status in _DONE) / self._span
+        return rates.departure_rate(paces, self._span)
 
     def _depth(self, queue: str) -> int | None:
         held = self.depths.get(queue) if self.depths else None
@@ -264,7 +261,7 @@ class Meter:
         depth = self._depth(queue)
         at, held = self.before.get(queue, (self.now, 0.0))
         seconds = (self.now - at).total_seconds()
-        return (depth - held) / seconds if depth is not None and seconds >= 1 else 0.0
+        return 0.0 if depth is None else rates.growth_rate(held, depth, seconds)
 
     def _stage(self, processor: Processor, plugs: Mapping[str, PlugLive]) -> ProcessorLoad:
         name = processor.name
@@ -278,7 +275,7 @@ class Meter:
             cpus=processor.running_cpus,
             utilisation=self._utilisation(processor),
             done=self._rate(self._ran.get(name, ())),
-            direct=max(0.0, direct + self._rate(sent)),
+            direct=rates.arrival_rate(self._rate(sent), direct),
             depth=waiting + sum(plugs[plug.name].depth or 0 for plug in carried),
             serves=processor.spec.enabled and processor.requested_status is Desired.RUNNING,
             rate=self._allowed(processor),
@@ -340,9 +337,3 @@ def grouped(things: Iterable[T], key: Callable[[T], K]) -> dict[K, list[T]]:
 def _owner(socket: str) -> str:
     """Return the processor of a socket."""
     return socket.partition(".")[0]
-
-
-def _trend(change: float, leaving: float) -> Trend:
-    if abs(change) <= max(_STEADY * leaving, 0.05):
-        return Trend.STEADY
-    return Trend.GROWING if change > 0 else Trend.SHRINKING

@@ -59,22 +59,6 @@ def _level(row: QueueRow, live: PlugLive | None) -> QueueRates:
         row.name, row.network, row.role, row.owner, row.ready, row.unacked, row.consumers,
         in_rate=live.in_rate, out_rate=live.out_rate,
         trend=str(live.trend if live.in_rate is not None and live.depth else Trend.STEADY),
-        seconds=until(live.depth, live.in_rate, live.out_rate, live.limit), limit=live.limit,
+        seconds=(live.fills_in or live.drains_in) if live.depth else None, limit=live.limit,
         reason=row.reason, target=row.target, delayed=row.delayed,
     )  # fmt: skip
-
-
-def until(
-    depth: int | None, arriving: float | None, leaving: float | None, limit: int
-) -> float | None:
-    """Return the seconds until a queue is empty or full at this rate; None if it never is.
-
-    >>> until(100, 0.0, 10.0, 0), until(100, 15.0, 10.0, 200), until(100, 15.0, 10.0, 0)
-    (10.0, 20.0, None)
-    """
-    if not depth or arriving is None or leaving is None:
-        return None
-    change = arriving - leaving
-    if change < 0:
-        return depth / -change
-    return (limit - depth) / change if limit and change > 0 and limit > depth else None

@@ -16,7 +16,6 @@ from flowctl.model.summaries import TreeItem
 from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
 from flowctl.services.monitoring import flow_graphs, queue_rates
-from flowctl.services.monitoring.queue_rates import until
 from flowctl.services.networks import networks, plugs, sockets
 from flowctl.services.queues import queues
 from flowctl.text.formatting import duration
@@ -342,8 +341,8 @@ def _carried(live: PlugLive) -> dict[str, object]:
 
 def _outlook(live: PlugLive) -> str:
     """Return when a queue will be empty or full at the current rate."""
-    seconds = until(live.depth, live.in_rate, live.out_rate, live.limit)
-    if seconds is None:
+    seconds = live.fills_in or live.drains_in
+    if not (seconds and live.depth):
         return ""
-    word = "full" if (live.in_rate or 0) > (live.out_rate or 0) else "empty"
+    word = "full" if live.fills_in else "empty"
     return f"{word} in {duration(float(int(seconds)) or 1.0)}"

@@ -9,8 +9,6 @@ from msgspec.structs import replace
 from flowctl.graph.bottleneck import (
     PlugRate,
     ProcessorLoad,
-    drains_in,
-    fills_in,
     limiting,
     service_time,
 )
@@ -177,8 +175,8 @@ def test_a_cycle_settles() -> None:
 
 def test_what_was_not_measured_is_not_guessed() -> None:
     assert service_time(ProcessorLoad(name="a", cpus=1)) is None
-    assert drains_in(PlugLive(depth=5)) is None
-    assert fills_in(PlugLive(depth=5, limit=9)) is None
+    assert PlugLive(depth=5).drains_in is None
+    assert PlugLive(depth=5, limit=9).fills_in is None
 
 
 @pytest.mark.parametrize("seed", range(50))
@@ -190,7 +188,7 @@ def test_a_queue_is_empty_when_it_was_said(seed: int) -> None:
         in_rate=arrive * rng.uniform(0.99, 1.01),
         out_rate=leave * rng.uniform(0.99, 1.01),
     )
-    assert drains_in(noisy) == pytest.approx(simulated(depth, arrive, leave, rng), rel=0.2)
+    assert noisy.drains_in == pytest.approx(simulated(depth, arrive, leave, rng), rel=0.2)
 
 
 @pytest.mark.parametrize("seed", range(50))
@@ -198,7 +196,7 @@ def test_a_queue_is_full_when_it_was_said(seed: int) -> None:
     rng = random.Random(seed)
     depth, arrive, leave = rng.randint(0, 500), rng.uniform(60, 200), rng.uniform(0, 50)
     numbers = PlugLive(depth=depth, in_rate=arrive, out_rate=leave, limit=depth + 4000)
-    assert fills_in(numbers) == pytest.approx(simulated(4000, leave, arrive, rng), rel=0.2)
+    assert numbers.fills_in == pytest.approx(simulated(4000, leave, arrive, rng), rel=0.2)
 
 
 def simulated(held: int, plus: float, minus: float, rng: random.Random) -> float:
@@ -219,5 +217,5 @@ def _gap(rate: float, rng: random.Random) -> float:
 
 def test_a_queue_that_grows_is_never_empty_and_one_without_limit_never_full() -> None:
     growing = PlugLive(depth=5, in_rate=3, out_rate=2)
-    assert drains_in(growing) is None
-    assert fills_in(growing) is None
+    assert growing.drains_in is None
+    assert growing.fills_in is None
