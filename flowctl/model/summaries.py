@@ -341,7 +341,7 @@ class Finding:
 
 
 @dataclass(frozen=True)
-class Pulse:
+class Overview:
     """The state of the cluster at one moment."""
 
     at: datetime
@@ -359,3 +359,8 @@ class Pulse:
     minutes: float = 15.0
     """The length of these series."""
     broker: bool = True
+
+    @property
+    def failures(self) -> int:
+        """The number of findings about something that failed."""
+        return sum(finding.bad for finding in self.findings)

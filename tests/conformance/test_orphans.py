@@ -12,7 +12,7 @@ from flowctl.config.settings import load
 from flowctl.model.cluster.retention import Age
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.services.control import Control, open_control
-from flowctl.services.monitoring import overview
+from flowctl.services.monitoring import status
 from flowctl.services.networks import networks
 from flowctl.services.queues import orphaned_queues, queues
 from flowctl.services.records import retention
@@ -73,7 +73,7 @@ def test_the_queue_of_a_removed_socket_is_listed_when_the_removal_is_forgotten(
             expire_events(control)
     with connect() as control:
         assert held(control) == {waiting: 1}
-        assert any(waiting in problem for problem in overview.overview(control).problems)
+        assert any(waiting in problem for problem in status.read(control).problems)
         name = queues.find(control, waiting)
         assert [each.id for each in queues.peek(control, name)] == ["1"]
         assert queues.move(control, name, f"{shop}.p.b", ["1"]) == 1

@@ -23,7 +23,7 @@ from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.presenters import kinds
 from flowctl.services.calls import calls, queued
 from flowctl.services.control import Control, LazyBroker, open_control
-from flowctl.services.monitoring import overview
+from flowctl.services.monitoring import status
 from flowctl.services.networks import networks, renames, sockets, undo
 from flowctl.services.queues import queues, trash
 from flowctl.services.queues.timers import CancelledTimers, Dispatcher
@@ -164,7 +164,7 @@ def test_delayed_messages_are_counted_and_listed_after_ready_ones(
     send(control, save, 3, 4, delay=600)
     send(control, save, 1, 2)
     assert counts(control, SAVE) == (2, 3)
-    assert (overview.overview(control).ready, overview.overview(control).delayed) == (5, 3)
+    assert (status.read(control).ready, status.read(control).delayed) == (5, 3)
     assert kinds.sheet(control, "queue", SAVE).document["delayed"] == 3
     assert [bodies(control, SAVE, limit=2, offset=at) for at in range(6)] == [
         [1, 2], [2, 3], [3, 4], [4, 5], [5], [],

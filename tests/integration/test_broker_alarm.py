@@ -15,7 +15,7 @@ from flowctl.model.networks.flow import Socket
 from flowctl.services.calls import calls, canvases, publishing
 from flowctl.services.control import Control, open_control
 from flowctl.services.maintenance import doctor
-from flowctl.services.monitoring import alerts, overview, pulse
+from flowctl.services.monitoring import alerts, overview, status
 from flowctl.services.networks import sockets
 from flowctl.services.queues import queues
 from schedulerd.flow_cache import FlowCache
@@ -67,9 +67,9 @@ def save(control: Control) -> Socket:
 @pytest.mark.usefixtures("alarm")
 def test_an_alarm_shows_wherever_one_looks(home: Control) -> None:
     said = "the broker accepts no messages: low on memory"
-    assert any(said in problem for problem in overview.overview(home).problems)
+    assert any(said in problem for problem in status.read(home).problems)
     assert [each.said for each in doctor.examine(home) if each.grade == "fail"] == [said]
-    assert said in [finding.what for finding in pulse.take(home).findings]
+    assert said in [finding.what for finding in overview.read(home).findings]
     term = home.store.scheduling.acquire("test", 1e6).term
     AlertMonitor(home, SnapshotReader(home, FlowCache(home)), Adaptors(home, term), term).run(
         home.clock.now()

@@ -16,7 +16,7 @@ from flowctl.clock import within
 from flowctl.config.settings import load
 from flowctl.errors import StateUnavailable
 from flowctl.services.control import Control, open_control
-from flowctl.services.monitoring import overview
+from flowctl.services.monitoring import status
 from flowctl.state.store import Store, open_store
 from tests.inbox import PATIENCE
 from tests.servers.postgres import PostgresServer
@@ -104,6 +104,6 @@ def test_a_locked_file_is_left_at_the_deadline(locked: Store) -> None:
 @pytest.mark.usefixtures("locked")
 def test_a_locked_database_is_a_problem(control: Control) -> None:
     with within(1.0):
-        problems = overview.overview(control).problems
+        problems = status.read(control).problems
     assert "the database accepts no changes" in problems[0]
     assert "locked" in problems[0]

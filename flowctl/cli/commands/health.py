@@ -20,8 +20,8 @@ from flowctl.render.cluster.health import findings, reasons
 from flowctl.render.networks import flow_tables as flow_views
 from flowctl.services.control import open_control
 from flowctl.services.maintenance import doctor
-from flowctl.services.monitoring import overview
-from flowctl.services.monitoring.overview import Overview
+from flowctl.services.monitoring import status
+from flowctl.services.monitoring.status import Status
 from flowctl.services.monitoring.why import why as find_why
 from flowctl.services.object_names import refuse_unknown
 from flowctl.text.formatting import harmless, plural
@@ -32,12 +32,12 @@ doctor_app = command_app()
 
 
 @status_app.command(name="status", epilog="flowctl status")
-def status(ctx: typer.Context) -> None:
+def show_status(ctx: typer.Context) -> None:
     """Show an overview of the cluster; exit with code 8 if it has problems other than failed calls."""
     session = session_of(ctx)
     with session.control() as control:
         refuse_unknown(control)
-        found = overview.overview(control)
+        found = status.read(control)
         if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
             emit(_page(session, found, control.clock.now()))
         else:
@@ -49,7 +49,7 @@ def status(ctx: typer.Context) -> None:
         raise typer.Exit(exit_codes.UNHEALTHY)
 
 
-def _page(session: Session, found: Overview, now: datetime) -> str:
+def _page(session: Session, found: Status, now: datetime) -> str:
     leader = (
         f"{found.leader.holder} is leader, term {found.leader.term}"
         if found.leader
@@ -72,7 +72,7 @@ def _page(session: Session, found: Overview, now: datetime) -> str:
     return "\n".join(part for part in parts if part)
 
 
-def _agents(found: Overview) -> str:
+def _agents(found: Status) -> str:
     running = sum(agent.status == "running" for agent in found.agents)
     cpus = sum(agent.cpus for agent in found.agents if agent.status == "running")
     used = sum(item.deployed_cpus for item in found.processors)

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 
 from flowctl.model.states import AgentStatus
-from flowctl.model.summaries import Pulse
+from flowctl.model.summaries import Overview
 from flowctl.render.basics.table import Field, attributes, build
 from flowctl.text.formatting import NOTHING, age, count, one_line, without_address
 
@@ -19,7 +19,7 @@ class Cluster:
 
     name: str
     place: str
-    pulse: Pulse | None = None
+    overview: Overview | None = None
     """The last overview that was read."""
     error: str = ""
     """Why the overview could not be updated."""
@@ -29,28 +29,28 @@ class Cluster:
         """`unreachable`, `waiting`, `error` or `ok`."""
         if self.error:
             return "unreachable"
-        if self.pulse is None:
+        if self.overview is None:
             return "waiting"
-        return "error" if any(finding.bad for finding in self.pulse.findings) else "ok"
+        return "error" if any(finding.bad for finding in self.overview.findings) else "ok"
 
 
 def _sum(cluster: Cluster, key: str) -> int | None:
-    if cluster.pulse is None:
+    if cluster.overview is None:
         return None
-    values = [getattr(flow, key) for flow in cluster.pulse.flows]
+    values = [getattr(flow, key) for flow in cluster.overview.flows]
     return None if None in values else sum(values)
 
 
 def _up(cluster: Cluster) -> int | None:
-    if cluster.pulse is None:
+    if cluster.overview is None:
         return None
-    return sum(agent.status is AgentStatus.RUNNING for agent in cluster.pulse.agents)
+    return sum(agent.status is AgentStatus.RUNNING for agent in cluster.overview.agents)
 
 
 def _what(cluster: Cluster) -> str:
     if cluster.error:
         return without_address(cluster.error)
-    findings = cluster.pulse.findings if cluster.pulse else ()
+    findings = cluster.overview.findings if cluster.overview else ()
     bad = sorted(findings, key=lambda finding: not finding.bad)
     more = f" (and {len(bad) - 1} more)" if len(bad) > 1 else ""
     return f"{bad[0].what}{more}" if bad else ""
@@ -68,7 +68,7 @@ CLUSTERS = (
     Field("waiting", lambda cluster: _sum(cluster, "ready"), _known, right=True),
     Field("dead", lambda cluster: _sum(cluster, "dead"), _known, right=True),
     Field("reason", _what, lambda value, _now: one_line(value, 90) or NOTHING, title="PROBLEM"),
-    Field("heard_at", lambda cluster: cluster.pulse and cluster.pulse.at, lambda at, now: age(at, now) if at else "never",
+    Field("heard_at", lambda cluster: cluster.overview and cluster.overview.at, lambda at, now: age(at, now) if at else "never",
           title="UPDATED"),
     Field("place", wide=True),
 )  # fmt: skip

@@ -31,7 +31,7 @@ from flowctl.services.logs.logs import Filter, Line
 from flowctl.services.maintenance import doctor, opened_reports, redaction, report_archive
 from flowctl.services.maintenance.opened_reports import ABOUT, QUEUES, STATE
 from flowctl.services.maintenance.redaction import Redactor
-from flowctl.services.monitoring import flow_graphs, overview
+from flowctl.services.monitoring import flow_graphs, status
 from flowctl.services.networks import networks, recipes
 from flowctl.services.queues import queues
 from flowctl.text.formatting import first_of
@@ -165,7 +165,7 @@ class _Report:
 
     def _write_status(self) -> None:
         with self._part("status"):
-            found = overview.overview(self._control)
+            found = status.read(self._control)
             self._document(
                 "status.json",
                 {

@@ -1,146 +1,170 @@
-"""The summary of `flowctl status`, with problems and notes."""
+"""The overview of the cluster: current problems with their causes, then totals."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from datetime import timedelta
 
-from msgspec import Struct
-
-from flowctl.errors import BrokerUnavailable
 from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.cluster.alerts import subject
 from flowctl.model.cluster.fleet import Agent, Lease
 from flowctl.model.networks.flow import Processor
-from flowctl.model.networks.library import Outdated
-from flowctl.model.networks.naming import DEAD
-from flowctl.model.states import AgentStatus, CallStatus, DeploymentStatus
-from flowctl.model.summaries import QueueRow
-from flowctl.services.cluster import fleet, health, locks, obstacles
+from flowctl.model.states import AgentStatus, CallStatus
+from flowctl.model.summaries import REQUEUE, Finding, Overview, QueueRates
+from flowctl.services.cluster import fleet, health, obstacles
 from flowctl.services.control import Control
-from flowctl.services.monitoring import blocked_messages
-from flowctl.services.object_names import scope, unknown
-from flowctl.services.queues import orphaned_queues, queues
-from flowctl.text.formatting import harmless, plural
+from flowctl.services.monitoring import alerts, flows, metrics, queue_rates, status
+from flowctl.services.monitoring.blocked_messages import UNREAD
+from flowctl.services.monitoring.queue_rates import Measured
+from flowctl.services.object_names import scope
+from flowctl.text.formatting import age, plural
+
+_POINTS = 60
+_GONE = (AgentStatus.LOST, AgentStatus.SUSPECT)
+_COUNTED = 1000
 
 
-class Overview(Struct, frozen=True, kw_only=True):
-    """The summary of the cluster, or of one network."""
-
-    leader: Lease | None
-    agents: tuple[Agent, ...]
-    processors: tuple[Processor, ...]
-    workers: int
-    ready: int | None
-    """Waiting messages in queues of sockets and plugs; None if the broker does not respond."""
-    delayed: int | None = None
-    """Those of them that wait for a delay or a retry."""
-    dead: int | None
-    failed: int
-    """Calls on record that failed."""
-    problems: tuple[str, ...]
-    """Sentences about problems."""
-    notes: tuple[str, ...] = ()
-    """Sentences about messages that wait for a user or a limit, which is not a problem of the cluster."""
-
-
-def overview(control: Control, network: str = "") -> Overview:
-    """Return the summary of a network, or of all."""
+def read(control: Control, network: str = "") -> Overview:
+    """Return the overview of one network, or of all if `network` is empty."""
     network = scope(control, network)
-    leader = fleet.leader(control)
-    agents = tuple(fleet.agents(control))
-    workers = control.store.fleet.workers(network=network)
-    processors = tuple(locks.with_locks(control, health.as_they_are(control, network, workers)))
-    rows, trouble = _queues(control, network)
-    letters = [row for row in rows or () if row.role == "dead" or _is_lost_letter(row)]
-    dead = sum(row.held for row in letters)
-    _, failed = control.store.traffic.calls(
-        CallFilter(network=network, status=(CallStatus.FAILED,), limit=1)
+    leader, agents = fleet.leader(control), tuple(fleet.agents(control))
+    processors = control.store.flows.processors(network)
+    numbers = queue_rates.measured(control, network)
+    queues = queue_rates.listed(control, network, numbers)
+    broker = all(queue.ready is not None for queue in queues)
+    calls = metrics.of(control, "cluster", "all", minutes=metrics.RECENT, points=_POINTS)
+    findings = (
+        *_daemons(control, leader, agents, broker=broker),
+        *_hosts(control, agents, network),
+        *_processors(processors),
+        *_queues(queues, processors),
+        *_failed(control, network),
+        *_limits(numbers),
+        *_updates(control, processors),
+        *(Finding(held.what, view="events", bad=False) for held in obstacles.held_events(control)),
     )
-    problems = (
-        *([nowhere.message] if (nowhere := unknown(control, network)) else []),
-        *([unwritable.what] if (unwritable := obstacles.database(control)) else []),
-        *_problems(leader, agents, processors),
-        *(sentence for _, sentence in obstacles.on_hosts(agents, workers)),
-        *_lost(control),
-        *trouble,
-        *(alert.sentence for alert in control.store.alerts.list() if alert.kind == "adaptor"),
-    )
+    findings = (*_alerts(control, network, findings), *findings)
+    held = [queue for queue in queues if queue.held]
     return Overview(
+        at=control.clock.now(),
         leader=leader,
+        findings=findings,
+        flows=tuple(flows.listed(control, network)),
         agents=agents,
-        processors=processors,
-        workers=len(workers),
-        ready=None if rows is None else sum(row.held for row in rows) - dead,
-        delayed=None if rows is None else sum(row.delayed or 0 for row in rows),
-        dead=None if rows is None else dead,
-        failed=failed,
-        problems=tuple(map(harmless, problems)),  # errors of users' code are in them
-        notes=(
-            *map(harmless, _notes(processors, rows or (), dead)),
-            *(item.sentence for item in updates(control, processors)),
-            *obstacles.wrong_clocks(control, agents),
-            *(f"{held.what}; {held.remedy}" for held in obstacles.held_events(control)),
-        ),
+        cpu={agent.name: metrics.recent_cpu(control, agent.name, _POINTS) for agent in agents},
+        levels=tuple(sorted(held, key=lambda queue: -queue.held)),
+        calls=calls["calls"].values if "calls" in calls else (),
+        failed=calls["failed"].values if "failed" in calls else (),
+        minutes=metrics.RECENT,
+        broker=broker,
     )
 
 
-def _queues(control: Control, network: str) -> tuple[list[QueueRow] | None, list[str]]:
-    """Return the queues with their reasons, and problems of the broker and the queues."""
-    try:
-        rows = queues.counted(control, network)
-    except BrokerUnavailable as error:
-        return None, [error.message]
-    blocked = obstacles.broker(control)
-    trouble = [f"{blocked.what}; {blocked.remedy}"] if blocked else []
-    trouble += [
-        f"{plural(row.held, 'message')} in {row.name}, which has no consumer any more:"
-        " flowctl queue move, or flowctl queue purge"
-        for row in rows
-        if row.role == orphaned_queues.LEFT and not _is_lost_letter(row)
-    ]
-    return blocked_messages.explained(control, rows, network), trouble
+def _alerts(control: Control, network: str, told: Sequence[Finding]) -> Iterator[Finding]:
+    """Yield the alerts about objects without another finding."""
+    known = {(finding.kind, finding.name) for finding in told}
+    for alert in alerts.listed(control, network):
+        if (alert.kind, alert.object) not in known:
+            what = f"{alert.sentence}, since {age(alert.at, control.clock.now())}"
+            kind, name = subject(alert.kind, alert.object, alert.name)
+            yield Finding(what, kind, name, alert.network, bad=alert.severity == "critical")
 
 
-def _is_lost_letter(row: QueueRow) -> bool:
-    """Tell whether a queue holds the dead letters of a socket that was removed."""
-    return row.role == orphaned_queues.LEFT and row.name.endswith(DEAD)
+def _daemons(
+    control: Control, leader: Lease | None, agents: Sequence[Agent], *, broker: bool
+) -> Iterator[Finding]:
+    if not broker:
+        yield Finding(
+            "the broker does not respond: no messages can be sent or received", view="queues"
+        )
+    elif found := obstacles.broker(control):
+        yield Finding(found.what, view="queues")
+    if leader is None:
+        yield Finding(obstacles.NO_SCHEDULER.what, view="schedulers")
+    if absent := obstacles.without_agent(agents):
+        yield Finding(absent.what, view="hosts")
+    for agent in agents:
+        if agent.status in _GONE:
+            silent = age(agent.heartbeat_at, control.clock.now())
+            moved = (
+                "its work moves to other agents"
+                if agent.status is AgentStatus.LOST
+                else "its work has not moved yet"
+            )
+            what = f"host {agent.name} is {agent.status}: no heartbeat for {silent}, {moved}"
+            wanted = {"requested_status": str(agent.requested_status)}
+            yield Finding(what, "agent", agent.name, document=wanted)
 
 
-def _notes(processors: Sequence[Processor], rows: Sequence[QueueRow], dead: int) -> Iterator[str]:
-    if dead:
-        yield f"{plural(dead, 'dead letter')}: flowctl errors lists the failed calls"
+def _hosts(control: Control, agents: Sequence[Agent], network: str) -> Iterator[Finding]:
+    wanted = {agent.name: {"requested_status": str(agent.requested_status)} for agent in agents}
+    for name, what in obstacles.on_hosts(agents, control.store.fleet.workers(network=network)):
+        yield Finding(what, "agent", name, document=wanted[name])
+
+
+def _processors(processors: Iterable[Processor]) -> Iterator[Finding]:
     for processor in processors:
-        if processor.closed:
-            yield f"gate {processor.name} is closed: flowctl gate open {processor.name}"
-    for row in rows:
-        if row.reason and row.role in ("socket", "plug"):
-            yield f"{plural(row.held, 'message')} in {row.name}: {row.reason}"
+        standing = health.check_desired(processor)
+        if not standing.done:
+            what = f"{processor.network}/{standing.sentence}"
+            yield Finding(
+                what, "processor", processor.name, processor.network,
+                bad=bool(processor.error), document=_document(processor),
+            )  # fmt: skip
 
 
-def updates(control: Control, processors: Sequence[Processor]) -> list[Outdated]:
-    """Return the processors for which the library has a newer version."""
-    if not any(processor.spec.library for processor in processors):
-        return []
-    from flowctl.services.editing import library  # loads the recipe parser
-
-    return library.outdated(control, processors)
+def _document(processor: Processor) -> dict[str, object]:
+    return {"cpus": processor.spec.cpus, "requested_status": str(processor.requested_status)}
 
 
-def _problems(
-    leader: Lease | None, agents: Sequence[Agent], processors: Sequence[Processor]
-) -> list[str]:
-    found = [missing.what for missing in obstacles.daemons(leader, agents)]
-    found += [
-        f"agent {agent.name} is {agent.status}"
-        for agent in agents
-        if agent.status in (AgentStatus.LOST, AgentStatus.SUSPECT)
-    ]
-    standings = [health.check_desired(processor) for processor in processors]
-    return found + [standing.sentence for standing in standings if not standing.done]
+def _queues(levels_: Iterable[QueueRates], processors: Iterable[Processor]) -> Iterator[Finding]:
+    told = {
+        (processor.network, processor.name)
+        for processor in processors
+        if not health.check_desired(processor).done
+    }
+    for level in levels_:
+        if level.role == "dead" and level.held:
+            what = f"{plural(level.held, 'dead letter')} of {level.network}/{level.owner}"
+            yield Finding(
+                what, "queue", level.name, level.network,
+                cure=REQUEUE, document={"ready": level.ready},
+            )  # fmt: skip
+        elif (level.status or level.reason) and (level.network, level.reader) not in told:
+            what = f"{plural(level.held, 'message')} in {level.name}: {level.reason or UNREAD}"
+            yield Finding(what, "queue", level.name, level.network, bad=False)
 
 
-def _lost(control: Control) -> list[str]:
-    return [
-        f"deployment {item.name} on {item.agent} is {item.status}"
-        for item in fleet.deployments(control)
-        if item.status is DeploymentStatus.LOST
-    ]
+def _failed(control: Control, network: str) -> Iterator[Finding]:
+    wanted = CallFilter(
+        network=network, status=(CallStatus.FAILED,), limit=1, most=_COUNTED,
+        since=control.clock.now() - timedelta(minutes=1),
+    )  # fmt: skip
+    newest, total = control.store.traffic.calls(wanted)
+    if not newest:
+        return
+    last = newest[0]
+    failure = f": {last.failure.type}: {last.failure.message}" if last.failure else ""
+    what = f"{plural(total, 'call')} failed in the last minute, the last in {last.socket}{failure}"
+    yield Finding(what, "call", last.id, last.network)
+
+
+def _limits(numbers: Measured) -> Iterator[Finding]:
+    for topology, reading in numbers:
+        # Rate limits are reported with their queues.
+        if (limit := reading.limit) is not None and not (limit.stuck or limit.rated):
+            name = topology.network.name
+            what = f"{name}/{limit.processor} limits the flow: {limit.reason}; {limit.advice}"
+            found = next(
+                processor for processor in topology.processors if processor.name == limit.processor
+            )
+            yield Finding(
+                what, "processor", limit.processor, name,
+                bad=False, document=_document(found),
+            )  # fmt: skip
+
+
+def _updates(control: Control, processors: Sequence[Processor]) -> Iterator[Finding]:
+    for item in status.updates(control, processors):
+        network, _, name = item.address.partition("/")
+        yield Finding(item.sentence, "processor", name, network, bad=False)

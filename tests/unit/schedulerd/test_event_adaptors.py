@@ -18,7 +18,7 @@ from flowctl.errors import Conflict, Misconfigured
 from flowctl.model.calls.call_events import Mark
 from flowctl.model.calls.calls import Event
 from flowctl.services.control import Control
-from flowctl.services.monitoring import overview
+from flowctl.services.monitoring import status
 from schedulerd.flow_cache import FlowCache
 from schedulerd.monitoring import event_adaptors
 from schedulerd.monitoring.alerts import AlertMonitor
@@ -208,7 +208,7 @@ def test_one_that_fails_is_told_where_people_look(
     clock.pass_(31)
     assert alarms.run(clock.now()) == 1
     said = f"{made._all[0].place} has accepted no events for 31s: the webhook refused the events"
-    assert any(problem.startswith(said) for problem in overview.overview(control).problems)
+    assert any(problem.startswith(said) for problem in status.read(control).problems)
     hook.refuses = 0
     settled(made)
     assert [each["name"] for each in hook.heard if each["kind"] == "plug"] == ["one"]

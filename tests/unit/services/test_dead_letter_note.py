@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from flowctl.broker.base import QueueSpec
 from flowctl.services.control import Control
-from flowctl.services.monitoring.overview import overview
+from flowctl.services.monitoring import status
 from tests import stores
 
 
@@ -12,7 +12,7 @@ def test_dead_letters_are_noted_with_the_next_command(control: Control) -> None:
     stores.apply(control.store, stores.shop())
     dead = "shop.store.save.dead"
     control.broker.declare([QueueSpec(name=dead)])
-    assert not any("dead letter" in note for note in overview(control).notes)
+    assert not any("dead letter" in note for note in status.read(control).notes)
     control.broker.publish([stores.outgoing("a" * 32, dead)])
-    (note,) = (note for note in overview(control).notes if "dead letter" in note)
+    (note,) = (note for note in status.read(control).notes if "dead letter" in note)
     assert note == "1 dead letter: flowctl errors lists the failed calls"

@@ -11,8 +11,7 @@ from flowctl.model.states import AgentStatus, WorkerStatus
 from flowctl.services.cluster import obstacles
 from flowctl.services.control import Control
 from flowctl.services.maintenance import doctor
-from flowctl.services.monitoring import pulse
-from flowctl.services.monitoring.overview import overview
+from flowctl.services.monitoring import overview, status
 from tests import fleets, stores
 
 
@@ -27,10 +26,10 @@ def test_a_full_disk_is_a_problem_and_a_wrong_clock_a_note(control: Control) -> 
     control.store.scheduling.acquire("test", 1e6)
     resources = Resources(disk_total=10**9, disk_free=0, clock_offset=-3600)
     stores.beat(control.store, "h1", resources=resources)
-    found = overview(control)
+    found = status.read(control)
     assert found.problems == ("the disk of agent h1 is full",)
     assert found.notes == ("the clock of agent h1 is 1h behind the database's",)
-    assert [finding.what for finding in pulse.take(control).findings] == list(found.problems)
+    assert [finding.what for finding in overview.read(control).findings] == list(found.problems)
     assert found.notes[0] in [finding.said for finding in doctor.examine(control)]
 
 
@@ -39,4 +38,4 @@ def test_a_full_disk_of_sqlite_is_a_problem(
 ) -> None:
     usage = shutil.disk_usage("/")._replace(free=0)
     monkeypatch.setattr(shutil, "disk_usage", lambda _path: usage)
-    assert overview(control).problems[0].endswith("state.db: the disk is full")
+    assert status.read(control).problems[0].endswith("state.db: the disk is full")

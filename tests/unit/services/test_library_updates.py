@@ -9,8 +9,7 @@ import pytest
 
 from flowctl.services.cluster import processors
 from flowctl.services.editing import library
-from flowctl.services.monitoring import pulse
-from flowctl.services.monitoring.overview import overview
+from flowctl.services.monitoring import overview, status
 from flowctl.services.networks import recipes
 from tests.screen import Home, Screen, shop
 from tests.screen import home as home_in
@@ -30,11 +29,11 @@ def home(tmp_path: Path) -> Iterator[Home]:
 def test_a_newer_version_is_announced_until_the_update(home: Home) -> None:
     control = home.control
     notice = "shop/mine was made from parser@1, version 2 exists: flowctl library update shop/mine"
-    assert overview(control).notes == ()
+    assert status.read(control).notes == ()
     processors.scale(control, "shop/parse", "5")
     library.add(control, "parser", ["parse"])
-    assert overview(control).notes == (notice,)
-    (finding,) = (item for item in pulse.take(control).findings if item.what == notice)
+    assert status.read(control).notes == (notice,)
+    (finding,) = (item for item in overview.read(control).findings if item.what == notice)
     assert (finding.kind, finding.name, finding.network, finding.bad) == (
         "processor", "mine", "shop", False,
     )  # fmt: skip
@@ -44,4 +43,4 @@ def test_a_newer_version_is_announced_until_the_update(home: Home) -> None:
 
     home.play(play, size=(120, 40))
     recipes.apply(control, library.plan_update(control, "shop/mine"))
-    assert overview(control).notes == ()
+    assert status.read(control).notes == ()

@@ -18,8 +18,7 @@ from flowctl.presenters import kinds
 from flowctl.presenters.selection import Selection
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
-from flowctl.services.monitoring import blocked_messages, pulse, queue_rates
-from flowctl.services.monitoring.overview import overview
+from flowctl.services.monitoring import blocked_messages, overview, queue_rates, status
 from flowctl.services.queues import queues
 from tests import stores
 
@@ -103,10 +102,10 @@ def test_what_holds_messages_up_is_named(control: Control, act: Act, why: str) -
         if queue_rate.name == QUEUE
     ]
     assert why in level.reason
-    seen = overview(control)
+    seen = status.read(control)
     assert any(why in note or "no consumer" in note for note in (*seen.notes, *seen.problems))
     # What is on its way to what a person asked for is told of the processor itself.
-    told = pulse.take(control).findings
+    told = overview.read(control).findings
     assert any(why in each.what or (each.kind, each.name) == ("processor", "p") for each in told)
 
 

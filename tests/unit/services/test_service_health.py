@@ -13,7 +13,7 @@ from flowctl.model.states import DeploymentStatus, ProcessorStatus, WorkerStatus
 from flowctl.planning.health import Health
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
-from flowctl.services.monitoring import overview
+from flowctl.services.monitoring import status
 from tests import stores
 from tests.inbox import PATIENCE
 
@@ -29,13 +29,13 @@ def test_a_status_after_a_wait_says_what_the_wait_found(control: Control) -> Non
             network="shop", processor=name, agent="h1", deployment=f"{name}.deploy1", cpus=cpus
         )
         assert store.fleet.place([step], term=None) == []
-        assert overview.overview(control).problems
+        assert status.read(control).problems
         beat_worker(control, name, cpus)
     said = health.await_network(control, "shop", timeout=PATIENCE)
     assert said == "parse, store: running"
     on_record = store.flows.processors("shop")
     assert {each.running_cpus for each in on_record} == {0}, "the scheduler has not looked"
-    found = overview.overview(control)
+    found = status.read(control)
     assert [processor.running_cpus for processor in found.processors] == [
         processor.spec.cpus for processor in found.processors
     ]
@@ -68,9 +68,9 @@ def test_messages_that_nobody_reads_any_more_are_a_problem(control: Control) -> 
     stores.apply(control.store, stores.shop())
     control.broker.declare([QueueSpec(name="shop.parse.rows-store.save")])
     control.broker.publish([stores.outgoing("1", "shop.parse.rows-store.save")])
-    assert overview.overview(control).ready == 1
+    assert status.read(control).ready == 1
     stores.apply(control.store, stores.shop(plugs=()))
-    found = overview.overview(control)
+    found = status.read(control)
     assert found.ready == 1
     assert found.problems[-1].startswith(
         "1 message in shop.parse.rows-store.save, which has no consumer"
@@ -108,7 +108,7 @@ def test_a_wait_says_when_nobody_would_see_to_it(control: Control) -> None:
 
 def test_a_network_that_is_not_there_is_a_problem(control: Control) -> None:
     stores.apply(control.store, stores.shop())
-    assert overview.overview(control, "shpo").problems[0].startswith('network "shpo" not found')
+    assert status.read(control, "shpo").problems[0].startswith('network "shpo" not found')
 
 
 def lead(control: Control) -> None:

@@ -9,17 +9,17 @@ from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.states import AgentStatus, Desired
 from flowctl.services.cluster import fleet, obstacles
 from flowctl.services.control import Control, LazyBroker
-from flowctl.services.monitoring.overview import overview
+from flowctl.services.monitoring import status
 from tests import stores
 
 
 def test_missing_daemons_are_problems(control: Control) -> None:
-    said = overview(control).problems
+    said = status.read(control).problems
     assert said[0].startswith("no active scheduler")
     assert said[1].startswith("no running agent")
     control.store.scheduling.acquire("test", 1e6)
     stores.beat(control.store, "h1")
-    assert overview(control).problems == ()
+    assert status.read(control).problems == ()
 
 
 def test_a_drained_agent_is_no_missing_agent(control: Control) -> None:
@@ -44,7 +44,7 @@ def test_a_locked_broker_is_a_problem_and_its_numbers_are_known(control: Control
     other = sqlite3.connect(embedded_path(url), isolation_level=None)
     other.execute("BEGIN IMMEDIATE")
     try:
-        found = overview(impatient)
+        found = status.read(impatient)
     finally:
         other.execute("ROLLBACK")
         other.close()
@@ -57,4 +57,4 @@ def test_a_closed_gate_is_noted_before_anything_waits(control: Control) -> None:
     gate = stores.processor("valve", "in", type=ProcessorType.GATE)
     stores.apply(control.store, stores.shop(processors=(gate,), plugs=()))
     control.store.flows.set_gate("shop", "valve", closed=True)
-    assert overview(control).notes == ("gate valve is closed: flowctl gate open valve",)
+    assert status.read(control).notes == ("gate valve is closed: flowctl gate open valve",)

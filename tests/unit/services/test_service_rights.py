@@ -19,7 +19,7 @@ from flowctl.services.calls import calls
 from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
 from flowctl.services.logs import logs
-from flowctl.services.monitoring import pulse
+from flowctl.services.monitoring import overview
 from flowctl.services.networks import networks, recipes, sockets, undo
 from flowctl.services.queues import queues, trash
 from flowctl.services.records import call_changes
@@ -123,7 +123,7 @@ def test_a_limited_token_sees_hosts_but_cannot_change_them(control: Control) -> 
     for kind in ("agent", "node", "scheduler"):
         assert kinds.page(limited, kind).names == kinds.page(control, kind).names
     assert kinds.sheet(limited, "agent", "h1")
-    assert [agent.name for agent in pulse.take(limited).agents] == ["h1"]
+    assert [agent.name for agent in overview.read(limited).agents] == ["h1"]
     events = limited.store.events.list(kind="agent")
     assert events
     assert events == control.store.events.list(kind="agent")

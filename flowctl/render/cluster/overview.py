@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.states import AgentStatus
-from flowctl.model.summaries import Pulse, QueueRates, Values
+from flowctl.model.summaries import Overview, QueueRates, Values
 from flowctl.render.basics.charts import gauge, sparkline
 from flowctl.render.basics.lines import EMPTY, Line, line
 from flowctl.render.basics.listing import cut, elide
@@ -48,23 +48,23 @@ class Item:
 
 
 def items(
-    pulse: Pulse,
+    overview: Overview,
     width: int,
     staged: Sequence[tuple[str, str]] = (),
-    cures: Mapping[str, str] = {},
+    requeue_key: str = "",
     *,
     hosts: bool = True,
 ) -> list[Item]:
-    """Return the lines. `staged` are processors (`network/name`) with their staged changes, `cures` maps
-    the remedy of a problem to its description. `hosts`: whether the user may see them."""
+    """Return the lines. `staged` are processors (`network/name`) with their staged changes, `requeue_key`
+    requeues dead letters, if the user may. `hosts`: whether the user may see them."""
     sections = {
-        "problems": _wrong(pulse, width, cures),
+        "problems": _wrong(overview, width, requeue_key),
         "staged": _staged(staged),
-        "calls": _calls(pulse, width),
-        "networks": _flows(pulse, width),
-        "queues": _queues(pulse, width),
-        "hosts": _hosts(pulse, width) if hosts else (),
-        "scheduler": _leader(pulse),
+        "calls": _calls(overview, width),
+        "networks": _flows(overview, width),
+        "queues": _queues(overview, width),
+        "hosts": _hosts(overview, width) if hosts else (),
+        "scheduler": _leader(overview),
     }
     return [item for name, section in sections.items() for item in _with_keys(name, section)]
 
@@ -86,16 +86,16 @@ def sifted(found: Sequence[Item], text: str) -> list[Item]:
     return [item for item in found if item.leads and wanted in item.line.text.lower()]
 
 
-def summary(pulse: Pulse, *, hosts: bool = True) -> str:
+def summary(overview: Overview, *, hosts: bool = True) -> str:
     """Return a summary that begins with the problems, since its end may be cut."""
-    serving = sum(agent.status is AgentStatus.RUNNING for agent in pulse.agents)
-    bad = sum(finding.bad for finding in pulse.findings)
+    serving = sum(agent.status is AgentStatus.RUNNING for agent in overview.agents)
+    bad = sum(finding.bad for finding in overview.findings)
     state = f"{plural(bad, 'problem')}" if bad else "no problems"
-    up = f"{serving} of {plural(len(pulse.agents), 'host')} up | " if hosts else ""
+    up = f"{serving} of {plural(len(overview.agents), 'host')} up | " if hosts else ""
     return (
-        f"{state} | concurrency {sum(flow.running_cpus for flow in pulse.flows)} of "
-        f"{sum(flow.cpus for flow in pulse.flows)} | "
-        f"{up}{plural(len(pulse.flows), 'network')}"
+        f"{state} | concurrency {sum(flow.running_cpus for flow in overview.flows)} of "
+        f"{sum(flow.cpus for flow in overview.flows)} | "
+        f"{up}{plural(len(overview.flows), 'network')}"
     )
 
 
@@ -104,14 +104,18 @@ def _head(title: str, note: str = "") -> Iterator[Item]:
     yield Item(line((title, Tone.HEAD), (f"  {note}" if note else "", Tone.DIM)))
 
 
-def _wrong(pulse: Pulse, width: int, cures: Mapping[str, str]) -> Iterator[Item]:
-    if not pulse.findings:
+def _wrong(overview: Overview, width: int, requeue_key: str) -> Iterator[Item]:
+    if not overview.findings:
         yield Item(line(("✓ ", Tone.GOOD), ("No problems found.", Tone.GOOD)))
         return
-    found = sorted(pulse.findings, key=lambda finding: not finding.bad)
+    found = sorted(overview.findings, key=lambda finding: not finding.bad)
     for finding in found[:_MORE]:
         tone = Tone.BAD if finding.bad else Tone.WARN
-        what = f"{finding.what}: {cures[finding.cure]}" if finding.cure in cures else finding.what
+        what = (
+            f"{finding.what}: {requeue_key} requeues them"
+            if finding.cure and requeue_key
+            else finding.what
+        )
         shown = line(("! " if finding.bad else "· ", tone), (cut(what, width - 2, "error"), tone))
         yield Item(
             shown, finding.kind, finding.name, finding.network, finding.view, finding.document
@@ -128,12 +132,12 @@ def _staged(staged: Sequence[tuple[str, str]]) -> Iterator[Item]:
         yield Item(line("  ", (f" {address} {text} ", Tone.CHIP)), "processor", name, network)
 
 
-def _calls(pulse: Pulse, width: int) -> Iterator[Item]:
-    minutes = duration(60 * pulse.minutes)
+def _calls(overview: Overview, width: int) -> Iterator[Item]:
+    minutes = duration(60 * overview.minutes)
     yield from _head("Calls", f"per second, last {minutes}")
     for title, values, tone in (
-        ("ended", pulse.calls, Tone.NOTE),
-        ("failed", pulse.failed, Tone.BAD),
+        ("ended", overview.calls, Tone.NOTE),
+        ("failed", overview.failed, Tone.BAD),
     ):
         latest = next((value for value in reversed(values) if value is not None), None)
         room = max(0, min(60, width - 24))
@@ -149,13 +153,13 @@ def _calls(pulse: Pulse, width: int) -> Iterator[Item]:
         )
 
 
-def _flows(pulse: Pulse, width: int) -> Iterator[Item]:
+def _flows(overview: Overview, width: int) -> Iterator[Item]:
     yield from _head("Networks")
-    if not pulse.flows:
+    if not overview.flows:
         told = "  none; open this line to build one in the graph, or run `flowctl apply RECIPE`"
         yield Item(line((told, Tone.DIM)), view="graph")
-    size = _size((flow.name for flow in pulse.flows), width)
-    for flow in pulse.flows:
+    size = _size((flow.name for flow in overview.flows), width)
+    for flow in overview.flows:
         waits = "?" if flow.ready is None else count(flow.ready)
         dead = ("", Tone.DIM) if not flow.dead else (f"  {count(flow.dead)} dead", Tone.BAD)
         many = f"  {plural(flow.processors, 'processor'):<13}" if width >= _ROOMY else ""
@@ -168,15 +172,15 @@ def _flows(pulse: Pulse, width: int) -> Iterator[Item]:
         yield Item(shown, "network", flow.name)
 
 
-def _queues(pulse: Pulse, width: int) -> Iterator[Item]:
-    if not pulse.broker:
+def _queues(overview: Overview, width: int) -> Iterator[Item]:
+    if not overview.broker:
         yield from _head("Fullest queues", "the broker does not respond")
         return
-    if not pulse.levels:
+    if not overview.levels:
         yield from _head("Fullest queues", "no messages waiting")
         return
     yield from _head("Fullest queues")
-    shown = pulse.levels[:_QUEUES]
+    shown = overview.levels[:_QUEUES]
     size = _size((level.name for level in shown), width)
     for level in shown:
         yield Item(
@@ -220,14 +224,14 @@ def _rate(value: float) -> str:
     return f"{count(round(value, 1))}/s"
 
 
-def _hosts(pulse: Pulse, width: int) -> Iterator[Item]:
+def _hosts(overview: Overview, width: int) -> Iterator[Item]:
     yield from _head("Hosts")
-    if not pulse.agents:
+    if not overview.agents:
         yield Item(line(("  none; start one with `flowctl up -d`", Tone.DIM)))
-    size = _size((agent.name for agent in pulse.agents), width)
-    for agent in pulse.agents:
+    size = _size((agent.name for agent in overview.agents), width)
+    for agent in overview.agents:
         yield Item(
-            _host(agent, pulse.cpu.get(agent.name, ()), size, width), "agent", agent.name,
+            _host(agent, overview.cpu.get(agent.name, ()), size, width), "agent", agent.name,
             document={"requested_status": str(agent.requested_status)},
         )  # fmt: skip
 
@@ -247,13 +251,13 @@ def _host(agent: Agent, cpu: Values, size: int, width: int) -> Line:
     )  # fmt: skip
 
 
-def _leader(pulse: Pulse) -> Iterator[Item]:
+def _leader(overview: Overview) -> Iterator[Item]:
     yield from _head("Scheduler")
-    lease = pulse.leader
+    lease = overview.leader
     if lease is None:
         yield Item(line("  ", ("no leader", Tone.BAD)), view="schedulers")
         return
-    ends = age(lease.expires_at, pulse.at)
+    ends = age(lease.expires_at, overview.at)
     shown = line(
         "  ",
         (lease.holder, Tone.NAME),
