@@ -310,7 +310,9 @@ class ExecutorManager:
     def _handle_frame(
         self, executor: Executor, frame: Frame, ended: list[tuple[ActiveCall, CallEnd]]
     ) -> None:
-        if frame.kind is Kind.READY and executor.memory.is_over(self._clock.monotonic()):
+        if frame.kind in (Kind.READY, Kind.BROKEN) and executor.phase is not Phase.STARTING:
+            pass  # retired while it started: its result would count as that of newer code
+        elif frame.kind is Kind.READY and executor.memory.is_over(self._clock.monotonic()):
             self._reject_oversized(executor)
         elif frame.kind is Kind.READY:
             executor.memory.mark_loaded()

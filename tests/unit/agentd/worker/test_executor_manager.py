@@ -236,3 +236,17 @@ def test_new_executors_leave_a_place_for_the_call_of_an_old_one(tmp_path: Path) 
     assert crew.take(call(2)) is not crew.take(call(3))
     assert len(crew.running()) == 2
     crew.close()
+
+
+@pytest.mark.parametrize("code", [CODE, "import nothing_of_this_name"], ids=["loads", "fails"])
+def test_start_of_a_replaced_executor_is_not_reported_for_the_new_code(
+    stand: Stand, code: str
+) -> None:
+    pool, stand.code = stand.crew.pool, code
+    pool.size = 2
+    pool.adjust(0.0)
+    pool.replace_all()
+    pool.size = 0
+    stand.ready.clear()
+    stand.turn_until(lambda: not pool.has_executors())
+    assert (stand.ready, stand.broken, pool.failures) == ([], [], 0)
