@@ -6,6 +6,8 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
+from flowctl.model.cluster.findings import Finding, Severity
+from flowctl.planning import findings
 from flowctl.broker.base import Depth
 from flowctl.errors import BrokerUnavailable
 from flowctl.model.cluster.placement import Fleet
@@ -22,8 +24,8 @@ class Snapshot(Struct, frozen=True):
     fleet: Fleet
     depths: Mapping[str, Depth]
     """By queue; empty while the broker is unavailable."""
-    blocked: str
-    """Why the broker refuses messages; empty if it accepts them."""
+    blocked: Finding | None
+    """Why the broker refuses messages; None if it accepts them."""
 
 
 class SnapshotReader:
@@ -49,12 +51,12 @@ class SnapshotReader:
         self._taken = now, current
         return current
 
-    def _queues(self, model: CachedFlows, fleet: Fleet) -> tuple[Mapping[str, Depth], str]:
+    def _queues(self, model: CachedFlows, fleet: Fleet) -> tuple[Mapping[str, Depth], Finding | None]:
         """Return the depths of all queues, and why the broker refuses messages."""
         if not model.queues:
-            return {}, ""
+            return {}, None
         try:
             depths = self.quiet.measure(model, fleet, self._control.broker.depth)
         except BrokerUnavailable as error:
-            return {}, error.message
-        return depths, obstacles.blocked(self._control)[0]
+            return {}, findings.blocked_broker(error.message, error.remedy)
+        return depths, obstacles.broker(self._control)

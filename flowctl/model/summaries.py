@@ -10,6 +10,7 @@ from typing import Any
 
 from msgspec import Struct
 
+from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.calls.calls import Call, Event, Result
 from flowctl.model.calls.inputs import Input
 from flowctl.model.cluster.fleet import Agent, Lease
@@ -22,8 +23,6 @@ from flowctl.text.formatting import clock_time
 
 Values = Sequence[float | None]
 """A time series; None is a missing measurement."""
-REQUEUE = "requeue"
-"""The operation that solves a finding about dead letters."""
 
 
 class QueueRow(Struct, frozen=True):
@@ -321,25 +320,6 @@ class TreeItem:
     twigs: tuple[TreeItem, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class Finding:
-    """A problem."""
-
-    what: str
-    """A sentence with the reason."""
-    kind: str = ""
-    name: str = ""
-    network: str = ""
-    view: str = ""
-    """The view to open if the problem is not about one object."""
-    bad: bool = True
-    """Whether it is an error; otherwise it is only a notice."""
-    cure: str = ""
-    """The operation that solves it, such as `requeue`; the interface knows its key, and whether it is allowed."""
-    document: Mapping[str, object] = field(default_factory=dict, compare=False)
-    """Values of the object that actions need."""
-
-
 @dataclass(frozen=True)
 class Overview:
     """The state of the cluster at one moment."""
@@ -349,9 +329,10 @@ class Overview:
     findings: tuple[Finding, ...]
     flows: tuple[NetworkRow, ...]
     agents: tuple[Agent, ...]
+    processors: tuple[Processor, ...]
     cpu: Mapping[str, Values]
     """Percent of each agent, over time."""
-    levels: tuple[QueueRates, ...]
+    queues: tuple[QueueRates, ...]
     """The queues that contain messages, the fullest first."""
     calls: Values
     """Calls a minute, over time."""
@@ -363,4 +344,4 @@ class Overview:
     @property
     def failures(self) -> int:
         """The number of findings about something that failed."""
-        return sum(finding.bad for finding in self.findings)
+        return sum(finding.is_failure for finding in self.findings)

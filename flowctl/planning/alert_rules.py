@@ -18,6 +18,7 @@ from typing import Any
 
 from msgspec import structs
 
+from flowctl.planning.findings import WAITING
 from flowctl.config import toml_source
 from flowctl.config.toml_source import Written
 from flowctl.model.cluster.alerts import METRICS, Rule
@@ -119,44 +120,41 @@ def _check(source: Written, rule: Rule) -> None:
         raise source.wrong([rule.name, "clear"], f"{rule.name}: clear must not be beyond the limit")
 
 
-def sentence(rule: Rule, network: str, name: str, value: float) -> str:
-    """Return the message of an alert.
+def sentence(rule: Rule, network: str, name: str, value: float, finding: str = "") -> str:
+    """Return the message of an alert; `finding` is the text of a finding about the same object.
 
-    >>> sentence(DEFAULTS[1], "shop", "shop.parse.do", 12_000)
-    '12,000 messages waiting in shop.parse.do: above 10k for 1m'
-    >>> sentence(DEFAULTS[4], "shop", "parse", 0)
-    'shop/parse has had no executor for 30s'
+    The finding is the whole message if a check reports this metric, and otherwise its cause.
+
+    >>> sentence(DEFAULTS[1], "shop", "shop.valve.in", 12_000, "gate valve is closed")
+    '12,000 messages waiting in shop.valve.in: above 10k for 1m: gate valve is closed'
+    >>> sentence(DEFAULTS[4], "shop", "parse", 0, "shop/parse is starting, concurrency 0 of 1")
+    'shop/parse is starting, concurrency 0 of 1'
     """
     place = name if not network or name.startswith(f"{network}.") else f"{network}/{name}"
-    held = f" for {duration(rule.hold)}" if rule.hold else ""
-    if rule.metric == "running" and not value:
-        return f"{place} has had no executor{held}"
-    noun, told = _SAYINGS[rule.metric]
-    amount = plural(round(value), noun) if noun else value_text(rule, value)
-    told = told.format(amount, place)
+    limit = limit_text(rule) + (f" for {duration(rule.hold)}" if rule.hold else "")
+    if rule.metric not in MEASUREMENTS:
+        noun = "executors" if rule.metric == "running" else rule.metric
+        return finding or f"{noun} of {place}: {value_text(rule, value)}, {limit}"
+    amount = plural(round(value), "message") if rule.metric == "ready" else value_text(rule, value)
     # For times the limit adds no information.
-    timed = METRICS[rule.kind][rule.metric].startswith("seconds")
-    plain = timed or (rule.above == 0 and not held)
-    return told if plain else f"{told}: {limit_text(rule)}{held}"
+    is_time = METRICS[rule.kind][rule.metric].startswith("seconds")
+    text = MEASUREMENTS[rule.metric].format(amount, place)
+    return ": ".join(filter(None, (text, "" if is_time else limit, finding)))
 
 
-_SAYINGS = {
-    "ready": ("message", "{0} waiting in {1}"),
-    "dead": ("dead letter", "{0} in {1}"),
-    "growing": ("", "{1} has been growing for {0}"),
-    "full_in": ("", "{1} will be full in {0}"),
-    "running": ("executor", "{1} has only {0}"),
-    "failures": ("call", "{0} of {1} failed in a minute"),
-    "cpu": ("", "{1} uses {0} of its CPU"),
-    "memory": ("", "{1} uses {0} of its memory"),
-    "disk": ("", "{1} uses {0} of its disk"),
-    "silent": ("", "{1} has sent no heartbeat for {0}"),
-    "late": ("", "the schedule of {1} is {0} late"),
-    "blocked": ("", "the {1} has accepted no messages for {0}"),
-    "failing": ("", "{1} has accepted no events for {0}"),
-    "expires": ("", "the {1} expires in {0}"),
+MEASUREMENTS = {
+    "ready": WAITING,
+    "growing": "{1} has been growing for {0}",
+    "full_in": "{1} will be full in {0}",
+    "cpu": "{1} uses {0} of its CPU",
+    "memory": "{1} uses {0} of its memory",
+    "disk": "{1} uses {0} of its disk",
+    "late": "the schedule of {1} is {0} late",
+    "failing": "{1} has accepted no events for {0}",
 }
-"""The counted noun and the message template of each metric."""
+"""The text for the value and the object of each metric that only the scheduler measures."""
+CHECKED_RULES = frozenset({"dead-letters", "no-worker", "failing", "host-silent", "broker-blocked"})
+"""The default rules whose conditions the checks of `flowctl status` find themselves, without a delay."""
 
 
 def value_text(rule: Rule, value: float) -> str:

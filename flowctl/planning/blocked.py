@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import datetime
 
+from flowctl.model.cluster.findings import Finding, Severity
+from flowctl.planning import findings
+from msgspec.structs import replace
 from flowctl.model.cluster.fleet import Agent, Deployment
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import GONE, AgentStatus, Desired, ProcessorStatus
 from flowctl.planning.desired_concurrency import is_eligible, target_concurrency
 
-_SILENT_AFTER = 10.0
-"""Seconds without a heartbeat after which an agent counts as absent, while no scheduler monitors it."""
 
 
 def needs_scheduler(processor: Processor) -> bool:
@@ -51,7 +52,7 @@ def absent_agent(
     now: datetime,
     *,
     has_scheduler: bool,
-) -> str:
+) -> Finding | None:
     """Return which agent of these deployments does not respond, unless its work will move to another."""
     known = {agent.name: agent for agent in agents}
     has_other = has_scheduler and any(agent.status is AgentStatus.RUNNING for agent in agents)
@@ -62,10 +63,9 @@ def absent_agent(
             continue
         agent = known.get(deployment.agent)
         if agent is None:
-            return f"there is no agent {deployment.agent}"
-        if agent.status in GONE:
-            return f"agent {agent.name} is {agent.status}"
-        is_silent = not has_scheduler and (now - agent.heartbeat_at).total_seconds() > _SILENT_AFTER
-        if is_silent or agent.status is AgentStatus.SUSPECT:
-            return f"agent {agent.name} does not respond"
-    return ""
+            return replace(findings.NO_AGENT, text=f"there is no agent {deployment.agent}")
+        if agent.status is AgentStatus.STOPPED:
+            return replace(findings.NO_AGENT, text=f"agent {agent.name} is stopped")
+        if silent := findings.silent_agent(agent, now, has_scheduler=has_scheduler):
+            return silent
+    return None

@@ -1,4 +1,4 @@
-"""The health of a processor, from its deployments and workers."""
+"""The health of a processor, from its deployments and workers, and how far it is from the desired state."""
 
 from __future__ import annotations
 
@@ -20,6 +20,7 @@ from flowctl.planning.desired_concurrency import target_concurrency
 
 _WORKING = frozenset({WorkerStatus.RUNNING, WorkerStatus.PAUSED})
 _AT_REST = frozenset({DeploymentStatus.STOPPED, DeploymentStatus.LOST, DeploymentStatus.ERROR})
+_STOPPED = frozenset({ProcessorStatus.STOPPED, ProcessorStatus.READY})
 
 
 class Health(Struct, frozen=True, kw_only=True):
@@ -128,3 +129,46 @@ def _serving(processor: Processor, active: Sequence[Deployment]) -> ProcessorSta
         paused = states == {DeploymentStatus.PAUSED}
         return ProcessorStatus.PAUSED if paused else ProcessorStatus.STARTING
     return ProcessorStatus.RUNNING if states <= SERVING else ProcessorStatus.STARTING
+
+
+class Progress(Struct, frozen=True):
+    """How far a processor is from its desired state."""
+
+    done: bool
+    sentence: str
+    has_error: bool = False
+    """Whether the sentence ends with the first line of its error."""
+
+
+def progress(processor: Processor) -> Progress:
+    """Return whether a processor is in its desired state, and what is missing."""
+    name, spec = processor.name, processor.spec
+    if spec.network:  # its copies do the work, and have their own states
+        return Progress(True, f"{name} is network {spec.network}")
+    if not should_run(processor):
+        return _progress_to_rest(processor)
+    running, deployed = processor.running_cpus, processor.deployed_cpus
+    if spec.scale is None and spec.cpus == 0:
+        return Progress(running == 0, f"{name} has no running executors")
+    desired = spec.scale.min if spec.scale else spec.cpus
+    # Paused workers count as running until each deployment accepts calls again.
+    serves = min(running, deployed) >= desired and processor.status is not ProcessorStatus.STARTING
+    exact = spec.scale is not None or running == deployed == spec.cpus
+    # A recorded shortage may be out of date if the desired concurrency was reduced.
+    is_current = processor.status is ProcessorStatus.ERROR or deployed < desired
+    error = f": {processor.error.splitlines()[0]}" if processor.error and is_current else ""
+    state = "in error" if processor.status is ProcessorStatus.ERROR else processor.status
+    if state is ProcessorStatus.RUNNING and not running:
+        state = ProcessorStatus.STARTING  # its agent replaces the workers
+    sentence = f"{name} is {state}, concurrency {running} of {desired}{error}"
+    return Progress(serves and exact, sentence, bool(error))
+
+
+def _progress_to_rest(processor: Processor) -> Progress:
+    sentence = f"{processor.name} is {processor.status}"
+    if not processor.spec.enabled:
+        sentence += ": disabled in its recipe (`enabled: false`)"
+    elif processor.requested_status is Desired.PAUSED:
+        done = processor.status is ProcessorStatus.PAUSED
+        return Progress(done, sentence if done else f"{processor.name} is being paused")
+    return Progress(processor.status in _STOPPED, sentence)

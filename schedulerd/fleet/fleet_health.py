@@ -77,7 +77,7 @@ class CutOffAgents:
         """Return the plan for a fleet; it moves work away from these agents where others have room."""
         names, now = stalled(fleet), self._control.clock.monotonic()
         with within(0.0):
-            if names and obstacles.blocked(self._control)[0]:
+            if names and obstacles.broker(self._control):
                 names = set()  # no agent would do better
         self._since = {name: self._since.get(name, now) for name in names}
         cut_off = {name for name, since in self._since.items() if now - since >= self._patience}

@@ -1,22 +1,29 @@
-"""Alerts: measures what the rules watch, and raises and clears each alert once."""
+"""Alerts: measures what the rules watch, and raises and clears each alert once.
+
+The sentence of an active alert follows the finding about its object, which `flowctl status` shows too.
+"""
 
 from __future__ import annotations
 
 import logging
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from math import inf
 
+from msgspec.structs import replace
+
+from flowctl.model.cluster.findings import Finding, Severity
+from flowctl.planning import findings
 from flowctl.broker.base import Depth, QueueSpec
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.call_queries import CallFilter
-from flowctl.model.cluster.alerts import Alert, Rule
+from flowctl.model.cluster.alerts import METRICS, Alert, Rule
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.networks.flow import Processor, Socket
 from flowctl.model.networks.schedule import Catchup
 from flowctl.model.states import AgentStatus, CallStatus, Desired
-from flowctl.planning.alert_rules import sentence
+from flowctl.planning.alert_rules import MEASUREMENTS, sentence
 from flowctl.planning.alerts import (
     Key,
     Subject,
@@ -28,22 +35,22 @@ from flowctl.planning.schedule import next_due
 from flowctl.services.control import Control
 from flowctl.services.maintenance import certificates
 from flowctl.services.maintenance.certificates import Certificate
-from flowctl.services.monitoring import alerts
+from flowctl.services.monitoring import alerts, blocked_messages, checks
 from schedulerd.flow_cache import CachedFlows
 from schedulerd.monitoring.event_adaptors import Adaptors
 from schedulerd.monitoring.stats import agent_values
-from schedulerd.snapshot import SnapshotReader
+from schedulerd.snapshot import Snapshot, SnapshotReader
 
 log = logging.getLogger(__name__)
 
 Readings = dict[Subject, float | None]
-BROKER = "broker"
+Texts = Mapping[Subject, str]
+Failures = Sequence[tuple[Finding, int]]
+BLOCKED: Subject = ("broker", "", "broker", "blocked")
 CERTIFICATES_EVERY = 3600.0
 """Seconds between reads of the certificates, which need connections to the servers."""
 _GONE = (AgentStatus.SUSPECT, AgentStatus.LOST)
 _JUST_NOW = timedelta(minutes=2)
-_MAX_FAILURES = 1000
-"""Maximum failures per minute that are counted by processor."""
 
 
 class AlertMonitor:
@@ -64,28 +71,55 @@ class AlertMonitor:
 
     def run(self, now: datetime) -> int:
         """Measure, raise and clear; return the number of changes."""
-        rules = alerts.rules(self._control)
+        rules = {rule.name: rule for rule in alerts.rules(self._control)}
         raised = {_key(alert): alert for alert in self._control.store.alerts.list()}
         moment = self._control.clock.monotonic()
-        adaptors = self._adaptors.statuses()
-        blocked = self._snapshots.current().blocked
-        readings = self._measured(now)
-        readings["broker", "", BROKER, "blocked"] = self._blocked_for(bool(blocked), moment)
-        readings |= {("adaptor", "", place, "failing"): time for place, time, _ in adaptors}
-        readings |= self._expiries(now, moment)
-        verdict = judge(rules, readings, frozenset(raised), self._since, moment)
+        seen, failures = self._snapshots.current(), checks.recent_failures(self._control)
+        readings = self._readings(seen, failures, now, moment)
+        verdict = judge(rules.values(), readings, frozenset(raised), self._since, moment)
         self._since = verdict.since
-        reasons = {place: why for place, _, why in adaptors} | {BROKER: blocked}
-        new = [
-            _alert(rules, key, value, now, reasons.get(key[-1], ""))
-            for key, value in verdict.raised
-        ]
-        over = [raised[key] for key in verdict.cleared]
+        texts = self._texts(seen, failures, now) if raised or verdict.raised else {}
+        new = [_alert(rules[key[0]], key, value, now, texts) for key, value in verdict.raised]
+        over = [raised.pop(key) for key in verdict.cleared]
         if new or over:
             self._control.store.alerts.change(new, over, term=self._term)
             for alert in new:
                 log.warning("alert %s: %s", alert.rule, alert.sentence)
+        if reworded := list(_with_new_sentences(rules, raised.values(), texts)):
+            self._control.store.alerts.reword(reworded, term=self._term)
         return len(new) + len(over)
+
+    def _readings(self, seen: Snapshot, failures: Failures, now: datetime, moment: float) -> Readings:
+        failed = {(finding.network, finding.processor): count for finding, count in failures}
+        adaptors = self._adaptors.statuses()
+        return {
+            **self._queues(seen.model, seen.depths),
+            **processor_readings(seen.fleet.processors, failed),
+            **agent_readings(seen.fleet.agents, now),
+            **self._schedules(seen.model, seen.fleet.processors, now),
+            BLOCKED: self._blocked_for(bool(seen.blocked), moment),
+            **{("adaptor", "", place, "failing"): time for place, time, _ in adaptors},
+            **self._expiries(now, moment),
+        }
+
+    def _texts(self, seen: Snapshot, failures: Failures, now: datetime) -> Texts:
+        """Return the text of the finding, or the cause, that belongs to each reading."""
+        found: dict[Subject, Finding | None] = {BLOCKED: seen.blocked, **queue_findings(seen)}
+        for processor in seen.fleet.processors:
+            state = findings.undesired_state(processor)
+            found["processor", processor.network, processor.name, "running"] = state
+        for failure, _ in failures:
+            found["processor", failure.network, failure.processor, "failures"] = failure
+        for agent in seen.fleet.agents:
+            silence = findings.silent_agent(agent, now, has_scheduler=True)
+            found["agent", "", agent.name, "silent"] = silence
+        for name, certificate in self._certificates.items():
+            expiry = findings.certificate(name, certificate.expires_at, now)
+            found["certificate", "", name, "expires"] = expiry
+        return {
+            **{subject: finding.text for subject, finding in found.items() if finding},
+            **{("adaptor", "", place, "failing"): why for place, _, why in self._adaptors.statuses()},
+        }
 
     def _blocked_for(self, is_blocked: bool, moment: float) -> float:
         """Return for how many seconds the broker has refused messages; 0 if it accepts them."""
@@ -109,16 +143,6 @@ class AlertMonitor:
             for found in self._certificates.values()
         }
 
-    def _measured(self, now: datetime) -> Readings:
-        seen = self._snapshots.current()
-        failed = self._failed(now)
-        return {
-            **self._queues(seen.model, seen.depths),
-            **processor_readings(seen.fleet.processors, failed),
-            **agent_readings(seen.fleet.agents, now),
-            **self._schedules(seen.model, seen.fleet.processors, now),
-        }
-
     def _queues(self, model: CachedFlows, depths: Mapping[str, Depth]) -> Readings:
         now = self._control.clock.monotonic()
         histories = {
@@ -129,15 +153,6 @@ class AlertMonitor:
         return dict(
             pair for spec in model.queues for pair in queue_readings(spec, depths, histories, now)
         )
-
-    def _failed(self, now: datetime) -> Counter[tuple[str, str]]:
-        wanted = CallFilter(
-            since=now - timedelta(minutes=1), status=(CallStatus.FAILED,),
-            limit=_MAX_FAILURES, most=_MAX_FAILURES,
-        )  # fmt: skip
-        traffic = self._control.store.traffic
-        calls = traffic.calls(wanted)[0] if traffic.call_count(wanted) else ()
-        return Counter((call.network, call.socket.partition(".")[0]) for call in calls)
 
     def _schedules(
         self, model: CachedFlows, processors: Iterable[Processor], now: datetime
@@ -181,6 +196,23 @@ def queue_readings(
     yield ("queue", network, name, "growing"), growing
     if spec.max_length:
         yield ("queue", network, name, "full_in"), full
+
+
+def queue_findings(seen: Snapshot) -> dict[Subject, Finding | None]:
+    """Return the dead letters of queues, and why others are not consumed."""
+    processors = {(item.network, item.name): item for item in seen.fleet.processors}
+    found: dict[Subject, Finding | None] = {}
+    for queue, owner in seen.model.owners.items():
+        depth, network = seen.depths.get(queue), queue.partition(".")[0]
+        if not (depth and depth.ready and owner in processors):
+            continue
+        if queue in seen.model.consumers:
+            cause = blocked_messages.obstacle(processors[owner])
+            found |= {("queue", network, queue, key): cause for key in METRICS["queue"]}
+        else:
+            letters = findings.dead_letters(queue, owner[1], depth.total)
+            found["queue", network, queue, "dead"] = letters
+    return found
 
 
 def processor_readings(
@@ -233,11 +265,23 @@ def _key(alert: Alert) -> Key:
     return alert.rule, alert.kind, alert.network, alert.object
 
 
-def _alert(rules: Iterable[Rule], key: Key, value: float, now: datetime, why: str) -> Alert:
-    name, kind, network, thing = key
-    rule = next(rule for rule in rules if rule.name == name)
-    said = sentence(rule, network, thing, value)
+def _alert(rule: Rule, key: Key, value: float, now: datetime, texts: Texts) -> Alert:
+    _, kind, network, name = key
+    text = texts.get((kind, network, name, rule.metric), "")
     return Alert(
-        rule=name, kind=kind, network=network, object=thing, severity=rule.severity, at=now,
-        value=min(value, 1e12), sentence=f"{said}: {why}" if why else said,
+        rule=rule.name, kind=kind, network=network, object=name, severity=rule.severity, at=now,
+        value=min(value, 1e12), sentence=sentence(rule, network, name, value, text),
     )  # fmt: skip
+
+
+def _with_new_sentences(
+    rules: Mapping[str, Rule], active: Iterable[Alert], texts: Texts
+) -> Iterator[Alert]:
+    """Yield the alerts whose finding or cause has changed, each with its present sentence."""
+    for alert in active:
+        rule = rules[alert.rule]
+        text = texts.get((alert.kind, alert.network, alert.object, rule.metric), "")
+        present = sentence(rule, alert.network, alert.object, alert.value, text)
+        # An alert that outlasts its finding is about to be cleared, and keeps the last words.
+        if present != alert.sentence and (text or rule.metric in MEASUREMENTS):
+            yield replace(alert, sentence=present)

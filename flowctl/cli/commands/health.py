@@ -105,7 +105,7 @@ def why(
             emit(f"{found.name} is {found.status}\n")
             for cause in causes:
                 remedy = f"\n    try: {cause.remedy}" if cause.remedy else ""
-                emit(f"  - {_indented(harmless(cause.what))}{remedy}\n")
+                emit(f"  - {_indented(harmless(cause.text + cause.details))}{remedy}\n")
         else:
             show_table(reasons(causes, control.clock.now()), session.flags)
 

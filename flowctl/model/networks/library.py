@@ -48,10 +48,15 @@ class Outdated(Struct, frozen=True, kw_only=True):
     newest: int
 
     @property
-    def sentence(self) -> str:
+    def text(self) -> str:
         """The notice for users."""
         made = f"{self.address} was made from {self.origin.entry}@{self.origin.version}"
-        return f"{made}, version {self.newest} exists: flowctl library update {self.address}"
+        return f"{made}, version {self.newest} exists"
+
+    @property
+    def remedy(self) -> str:
+        """The command that updates the processor."""
+        return f"flowctl library update {self.address}"
 
 
 def origin(text: str) -> Origin | None:

@@ -31,7 +31,7 @@ class Cluster:
             return "unreachable"
         if self.overview is None:
             return "waiting"
-        return "error" if any(finding.bad for finding in self.overview.findings) else "ok"
+        return "error" if self.overview.failures else "ok"
 
 
 def _sum(cluster: Cluster, key: str) -> int | None:
@@ -51,9 +51,9 @@ def _what(cluster: Cluster) -> str:
     if cluster.error:
         return without_address(cluster.error)
     findings = cluster.overview.findings if cluster.overview else ()
-    bad = sorted(findings, key=lambda finding: not finding.bad)
+    bad = sorted(findings, key=lambda finding: not finding.is_failure)
     more = f" (and {len(bad) - 1} more)" if len(bad) > 1 else ""
-    return f"{bad[0].what}{more}" if bad else ""
+    return f"{bad[0].text}{more}" if bad else ""
 
 
 def _known(value: Any, _now: datetime) -> str:

@@ -1,24 +1,35 @@
-"""Tables of `flowctl doctor`, `flowctl why` and the systemd units."""
+"""Findings as tables of `flowctl doctor` and `flowctl why`, and in details; the systemd units."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from functools import partial
 
-from flowctl.render.basics.table import Field, attributes, build
+from msgspec.structs import replace
+
+from flowctl.model.cluster.findings import Finding, Severity
+from flowctl.render.basics.table import Field, Sheet, attributes, build
 
 FINDINGS = (
     *attributes("check grade"),
-    Field("said", title="RESULT"),
+    Field("said", lambda finding: finding.text, title="RESULT"),
     Field("remedy"),
 )
 
 REASONS = (
-    Field("what", title="CAUSE"),
+    Field("what", lambda finding: finding.text + finding.details, title="CAUSE"),
     Field("remedy", title="TRY"),
 )
 findings = partial(build, "findings", FINDINGS, name=lambda finding: str(finding.check))
 
-reasons = partial(build, "reasons", REASONS, name=lambda reason: str(reason.what))
+reasons = partial(build, "reasons", REASONS, name=lambda finding: str(finding.text))
+
+
+def with_findings(sheet: Sheet, found: Iterable[Finding]) -> Sheet:
+    """Return the details of an object, beginning with the findings about it."""
+    rows = tuple(("finding", finding.sentence) for finding in found)
+    return replace(sheet, properties=(*rows, *sheet.properties))
+
 
 UNITS = (
     *attributes("name installed enabled active"),

@@ -6,6 +6,8 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from flowctl.model.cluster.findings import Finding, Severity
+from flowctl.planning.findings import DEAD_LETTERS
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.states import AgentStatus
 from flowctl.model.summaries import Overview, QueueRates, Values
@@ -19,6 +21,8 @@ _SPARK = 24
 """Cells of a small chart."""
 _QUEUES = 5
 _MORE = 12
+_VIEWS = {"broker": "queues", "scheduler": "schedulers", "agents": "hosts", "transactions": "events"}
+"""The view to open for each check, if its finding is not about one object."""
 _ROOMY = 66
 """The minimum width at which the number of processors is shown."""
 
@@ -58,7 +62,7 @@ def items(
     """Return the lines. `staged` are processors (`network/name`) with their staged changes, `requeue_key`
     requeues dead letters, if the user may. `hosts`: whether the user may see them."""
     sections = {
-        "problems": _wrong(overview, width, requeue_key),
+        "problems": _findings(overview, width, requeue_key),
         "staged": _staged(staged),
         "calls": _calls(overview, width),
         "networks": _flows(overview, width),
@@ -89,7 +93,7 @@ def sifted(found: Sequence[Item], text: str) -> list[Item]:
 def summary(overview: Overview, *, hosts: bool = True) -> str:
     """Return a summary that begins with the problems, since its end may be cut."""
     serving = sum(agent.status is AgentStatus.RUNNING for agent in overview.agents)
-    bad = sum(finding.bad for finding in overview.findings)
+    bad = overview.failures
     state = f"{plural(bad, 'problem')}" if bad else "no problems"
     up = f"{serving} of {plural(len(overview.agents), 'host')} up | " if hosts else ""
     return (
@@ -104,24 +108,41 @@ def _head(title: str, note: str = "") -> Iterator[Item]:
     yield Item(line((title, Tone.HEAD), (f"  {note}" if note else "", Tone.DIM)))
 
 
-def _wrong(overview: Overview, width: int, requeue_key: str) -> Iterator[Item]:
+def _findings(overview: Overview, width: int, requeue_key: str) -> Iterator[Item]:
     if not overview.findings:
         yield Item(line(("✓ ", Tone.GOOD), ("No problems found.", Tone.GOOD)))
         return
-    found = sorted(overview.findings, key=lambda finding: not finding.bad)
+    found = sorted(overview.findings, key=lambda finding: not finding.is_failure)
     for finding in found[:_MORE]:
-        tone = Tone.BAD if finding.bad else Tone.WARN
-        what = (
-            f"{finding.what}: {requeue_key} requeues them"
-            if finding.cure and requeue_key
-            else finding.what
-        )
-        shown = line(("! " if finding.bad else "· ", tone), (cut(what, width - 2, "error"), tone))
+        mark, tone = ("! ", Tone.BAD) if finding.is_failure else ("· ", Tone.WARN)
         yield Item(
-            shown, finding.kind, finding.name, finding.network, finding.view, finding.document
-        )
+            line((mark, tone), (_finding_text(finding, width - 2, requeue_key), tone)),
+            finding.kind, finding.name, finding.network,
+            "" if finding.kind else _VIEWS.get(finding.check, ""), _document(overview, finding),
+        )  # fmt: skip
     if len(found) > _MORE:
         yield Item(line((f"  and {len(found) - _MORE} more", Tone.DIM)), view="flows")
+
+
+def _finding_text(finding: Finding, width: int, requeue_key: str) -> str:
+    """Return a finding in one line, with its remedy if that fits."""
+    text = (finding.text + finding.details).partition("\n")[0]
+    has_key = requeue_key and finding.check == DEAD_LETTERS
+    remedy = f"{requeue_key} requeues them" if has_key else finding.remedy
+    whole = f"{text}; {remedy}" if remedy else text
+    return cut(whole if len(whole) <= width else text, width, "error")
+
+
+def _document(overview: Overview, finding: Finding) -> dict[str, object]:
+    """Return the values of the object of a finding that actions need."""
+    for agent in overview.agents if finding.kind == "agent" else ():
+        if agent.name == finding.name:
+            return {"requested_status": str(agent.requested_status)}
+    for processor in overview.processors if finding.kind == "processor" else ():
+        if (processor.network, processor.name) == (finding.network, finding.name):
+            return {"cpus": processor.spec.cpus, "requested_status": str(processor.requested_status)}
+    queues = overview.queues if finding.kind == "queue" else ()
+    return next(({"ready": queue.ready} for queue in queues if queue.name == finding.name), {})
 
 
 def _staged(staged: Sequence[tuple[str, str]]) -> Iterator[Item]:
@@ -176,11 +197,11 @@ def _queues(overview: Overview, width: int) -> Iterator[Item]:
     if not overview.broker:
         yield from _head("Fullest queues", "the broker does not respond")
         return
-    if not overview.levels:
+    if not overview.queues:
         yield from _head("Fullest queues", "no messages waiting")
         return
     yield from _head("Fullest queues")
-    shown = overview.levels[:_QUEUES]
+    shown = overview.queues[:_QUEUES]
     size = _size((level.name for level in shown), width)
     for level in shown:
         yield Item(

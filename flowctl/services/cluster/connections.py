@@ -9,7 +9,7 @@ from flowctl.model.cluster.placement import Fleet
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.model.states import GONE
 from flowctl.planning.desired_concurrency import is_eligible, target_concurrency
-from flowctl.services.cluster.obstacles import Reason
+from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from flowctl.state.backends.connections import LEAST_SPARE, TOO_MANY_REMEDY, of_daemons
@@ -25,10 +25,10 @@ def warnings(control: Control, planned: Sequence[NetworkSpec]) -> list[str]:
     if control.settings.state.startswith("sqlite:"):
         return []
     found = at_database(control, planned)
-    return [f"{found.what}; {found.remedy}"] if found.remedy else []
+    return [found.sentence] if found.remedy else []
 
 
-def at_database(control: Control, planned: Sequence[NetworkSpec] = ()) -> Reason:
+def at_database(control: Control, planned: Sequence[NetworkSpec] = ()) -> Finding:
     """Compare the need with the limit of Postgres; there is a remedy if it is too low.
 
     The networks in `planned` count instead of the present ones of their names.
@@ -38,7 +38,8 @@ def at_database(control: Control, planned: Sequence[NetworkSpec] = ()) -> Reason
     limit = control.store.connections.tightest_limit()
     if limit is None:
         needed = workers + of_daemons(_agents(fleet)) + LEAST_SPARE
-        return Reason(what=f"up to {needed} connections to the pooler; see its max_client_conn")
+        text = f"up to {needed} connections to the pooler; see its max_client_conn"
+        return Finding("connections", Severity.OK, text)
     shares = {
         "workers": workers,
         "daemons": limit.daemons,
@@ -51,12 +52,13 @@ def at_database(control: Control, planned: Sequence[NetworkSpec] = ()) -> Reason
         f" {limit.name} allows {limit.limit}"
     )
     if workers <= limit.room:
-        return Reason(what=text)
+        return Finding("connections", Severity.OK, text)
     waiting = plural(workers - limit.room, "worker")
-    return Reason(what=f"{text}, so {waiting} may have to wait", remedy=TOO_MANY_REMEDY)
+    text += f", so {waiting} may have to wait"
+    return Finding("connections", Severity.NOTICE, text, TOO_MANY_REMEDY)
 
 
-def at_broker(control: Control, management: str) -> Iterator[Reason]:
+def at_broker(control: Control, management: str) -> Iterator[Finding]:
     """Compare the need with each limit of the virtual host; there is a remedy if it is too low.
 
     Raises:
@@ -75,8 +77,8 @@ def at_broker(control: Control, management: str) -> Iterator[Reason]:
     for noun, needed in needs.items():
         if (limit := limits.get(f"max-{noun}")) is not None:
             text = f"up to {needed} {noun} are needed at RabbitMQ; max-{noun} allows {limit}"
-            remedy = "raise the limit: rabbitmqctl set_vhost_limits"
-            yield Reason(what=text, remedy=remedy if needed > limit else "")
+            remedy = "raise the limit: rabbitmqctl set_vhost_limits" if needed > limit else ""
+            yield Finding("limits", Severity.NOTICE if remedy else Severity.OK, text, remedy)
 
 
 def most_workers(fleet: Fleet, planned: Sequence[NetworkSpec] = ()) -> int:

@@ -92,11 +92,15 @@ class _Report:
         findings = doctor.examine(self._control)
         failed = [f for f in findings if f.check == "database" and f.grade == "fail"]
         if failed:  # the other parts would only wait for it
-            self._missing.append(f"state of the cluster: {failed[0].said}")
+            self._missing.append(f"state of the cluster: {failed[0].text}")
         else:
             with self._part("state of the cluster"):
                 self._write_state()
-        self._document("doctor.json", findings)
+        results = [
+            {"check": found.check, "grade": found.grade, "said": found.text, "remedy": found.remedy}
+            for found in findings
+        ]
+        self._document("doctor.json", results)
         if not failed:
             self._write_status()
         self._write_logs(only_here=bool(failed))

@@ -7,30 +7,29 @@ from contextlib import suppress
 
 from flowctl.errors import Denied, Misconfigured
 from flowctl.services.access import secret_keys
-from flowctl.services.cluster.obstacles import Reason
+from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.services.control import Control
 from flowctl.text.formatting import first_of, plural
 
 
 def warnings(control: Control) -> list[str]:
     """Return what is missing after a restoration, each with its remedy."""
-    return [f"{found.what}; {found.remedy}" for found in (*passwords(control), *keys(control))]
+    return [found.sentence for found in (*passwords(control), *keys(control))]
 
 
-def passwords(control: Control) -> Iterator[Reason]:
-    """Yield the reason if restored accounts have no password yet."""
+def passwords(control: Control) -> Iterator[Finding]:
+    """Yield a finding if restored accounts have no password yet."""
     if accounts := control.store.accounts.listed():
         with suppress(Denied):
             lacking = control.store.dumps.accounts_without_password()
             if names := sorted(account.name for account in accounts if account.name in lacking):
-                yield Reason(
-                    what=f"no password since the restoration: {first_of(names)}",
-                    remedy="for each account: flowctl user passwd NAME",
+                yield Finding("passwords", Severity.NOTICE, f"no password since the restoration: {first_of(names)}",
+                    "for each account: flowctl user passwd NAME",
                 )
 
 
-def keys(control: Control) -> Iterator[Reason]:
-    """Yield the reason if this host cannot decrypt some secrets."""
+def keys(control: Control) -> Iterator[Finding]:
+    """Yield a finding if this host cannot decrypt some secrets."""
     with suppress(Denied):
         if secrets := control.store.secrets.listed():
             file = control.settings.secret_keys
@@ -38,7 +37,6 @@ def keys(control: Control) -> Iterator[Reason]:
             with suppress(Misconfigured):  # an unreadable file has no keys
                 known = secret_keys.read(file)
             if count := sum(secret.key_id not in known for secret in secrets):
-                yield Reason(
-                    what=f"the key of {plural(count, 'secret')} is missing in {file}",
-                    remedy="copy secret.keys to each host with an agent, or: flowctl secret set NAME",
+                yield Finding("secrets", Severity.NOTICE, f"the key of {plural(count, 'secret')} is missing in {file}",
+                    "copy secret.keys to each host with an agent, or: flowctl secret set NAME",
                 )

@@ -1,4 +1,4 @@
-"""Why messages are not consumed: the reasons for listings, `why`, `status` and the cockpit."""
+"""Why messages are not consumed: the reason of each queue, for listings and checks."""
 
 from __future__ import annotations
 
@@ -6,13 +6,14 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
+from flowctl.model.cluster.findings import Finding, Severity
+from flowctl.planning import findings
 from flowctl.model.networks.flow import Plug, Processor, Socket
 from flowctl.model.networks.naming import with_queue
 from flowctl.model.states import Desired
 from flowctl.model.summaries import QueueRow
 from flowctl.recipe.syntax.units import rate_text
 from flowctl.services.cluster import health
-from flowctl.services.cluster.obstacles import Reason
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from flowctl.services.queues.orphaned_queues import LEFT
@@ -21,50 +22,23 @@ UNREAD = "no consumer"
 _ORPHAN = "its socket or plug was removed"
 
 
-def of_processor(found: Processor) -> list[Reason]:
-    """Return what prevents a processor from accepting calls, most important first; empty if it accepts them."""
-    if requests := list(asked(found)):
-        return requests
-    state = health.check_desired(found)
-    return [] if state.done else [Reason(what=state.sentence, remedy=f"flowctl why {found.name}")]
-
-
-def asked(found: Processor) -> Iterator[Reason]:
-    """Yield user requests that prevent a processor from accepting calls."""
-    name, spec = found.name, found.spec
-    if not spec.enabled:
-        what = f"{name} is disabled (`enabled: false`)"
-        yield Reason(what=what, remedy="change the recipe and apply it")
-    elif found.requested_status is not Desired.RUNNING:
-        what = f"{name} is {found.requested_status} on request"
-        yield Reason(what=what, remedy=f"flowctl start {name}")
-    if found.closed:
-        what = f"gate {name} is closed"
-        yield Reason(what=what, remedy=f"flowctl gate open {name}")
-    if not spec.cpus and not spec.scale:
-        what = f"{name} is scaled to concurrency 0"
-        yield Reason(what=what, remedy=f"flowctl scale {name}=1")
-
-
-def rate_of(found: Processor) -> list[Reason]:
+def rate_limit(processor: Processor) -> Finding | None:
     """Return the rate limit of a processor, if any, which delays calls."""
-    rate = found.spec.rate
+    rate = processor.spec.rate
     if rate is None:
-        return []
+        return None
     allowed = rate_text(rate.calls, rate.per) or f"{rate.calls:g} calls in {rate.per:g} s"
-    what = f"the rate limit of {found.name} allows {allowed}"
-    return [Reason(what=what, remedy="raise `rate` in its recipe and apply it")]
+    text = f"the rate limit of {processor.name} allows {allowed}"
+    return findings.about(processor, text, "raise `rate` in its recipe and apply it")
 
 
-def queues_of(control: Control, found: Processor) -> list[Socket | Plug]:
-    """Return the sockets and plugs whose queues a processor consumes."""
-    flows = control.store.flows
-    plugs = [plug for plug in flows.plugs(found.network) if _reader(plug) == found.name]
-    return [*flows.sockets(found.network, found.name), *plugs]
+def obstacle(processor: Processor) -> Finding | None:
+    """Return the main reason why a processor leaves messages in its queues, if there is one."""
+    return next(iter(findings.of_processor(processor)), None) or rate_limit(processor)
 
 
-def explained(control: Control, rows: Sequence[QueueRow], network: str = "") -> list[QueueRow]:
-    """Return queues with the reason why their messages are not consumed, if any."""
+def explained(control: Control, rows: Sequence[QueueRow], network: str = "", processors: Sequence[Processor] = ()) -> list[QueueRow]:
+    """Return queues with the reason why their messages are not consumed; `processors` saves reading them."""
     if not any(row.ready for row in rows):
         return list(rows)
     flows = control.store.flows
@@ -74,7 +48,7 @@ def explained(control: Control, rows: Sequence[QueueRow], network: str = "") -> 
     ]
     known = {
         (processor.network, processor.name): processor
-        for processor in health.as_they_are(control, network)
+        for processor in processors or health.as_they_are(control, network)
     }
     readers = {end.queue: known.get((end.network, _reader(end))) for end in ends}
     limits = {end.queue: end.spec.queue.max_length for end in ends}
@@ -110,6 +84,6 @@ def _reason(row: QueueRow, reader: Processor | None, limit: int) -> str:
         if limit and row.ready >= limit
         else ""
     )
-    causes = of_processor(reader) or rate_of(reader)
-    why = causes[0].what if causes else "" if row.consumers else UNREAD
+    cause = obstacle(reader)
+    why = cause.text if cause else "" if row.consumers else UNREAD
     return "; ".join(filter(None, (why, full)))

@@ -12,6 +12,7 @@ from datetime import datetime, timedelta
 from functools import cached_property
 from typing import TypeVar
 
+from flowctl.planning import findings
 from flowctl.broker.base import Depth
 from flowctl.errors import BrokerUnavailable, InvalidInput, NotFound
 from flowctl.graph.bottleneck import Limit, PlugRate, ProcessorLoad, limiting
@@ -323,6 +324,7 @@ class Meter:
             status=str(processor.status),
             limiting=limit.reason if limit and limit.processor == processor.name else "",
             lock=processor.lock.sentence if processor.lock else "",
+            finding=next((finding.text for finding in findings.of_processor(processor)), ""),
         )
 
 

@@ -236,6 +236,7 @@ class _Records:
 
     def _known(self, name: str, numbers: ProcessorLive) -> ProcessorLive:
         """Return the numbers of a processor without those that are not recorded."""
+        numbers = structs.replace(numbers, finding="")
         if name not in self.concurrency:
             numbers = structs.replace(numbers, running=None, utilisation=None)
         return numbers if name in self.statuses else structs.replace(numbers, status="")

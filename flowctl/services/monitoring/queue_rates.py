@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
+from flowctl.model.cluster.findings import Finding, Severity
+from flowctl.planning import findings
 from flowctl.graph.live import PlugLive
 from flowctl.model.networks.flow import Topology
 from flowctl.model.networks.naming import with_queue
@@ -26,15 +28,25 @@ def measured(control: Control, network: str = "") -> Measured:
     return [(topology, flow_graphs.measure(control, topology)) for topology in found]
 
 
-def listed(
-    control: Control, network: str = "", numbers: Measured | None = None
-) -> list[QueueRates]:
-    """Return the queues of a network, or of all, with their rates; `numbers` avoids a second measurement."""
-    live = _live(measured(control, network) if numbers is None else numbers)
-    rows = blocked_messages.explained(
-        control, queues.listed(control, network), scope(control, network)
-    )
+def listed(control: Control, network: str = "") -> list[QueueRates]:
+    """Return the queues of a network, or of all, with their rates."""
+    numbers, rows = measured(control, network), queues.listed(control, network)
+    return with_rates(blocked_messages.explained(control, rows, scope(control, network)), numbers)
+
+
+def with_rates(rows: Iterable[QueueRow], numbers: Measured) -> list[QueueRates]:
+    """Add the rates to queues."""
+    live = _live(numbers)
     return [_level(row, live.get(row.name)) for row in rows]
+
+
+def bottlenecks(numbers: Measured) -> Iterator[Finding]:
+    """Yield the processor that limits each flow, unless the reason of its queues explains that."""
+    for topology, reading in numbers:
+        if (limit := reading.limit) is not None and not (limit.stuck or limit.rated):
+            processor = next(item for item in topology.processors if item.name == limit.processor)
+            text = f"{processor.network}/{processor.name} limits the flow: {limit.reason}"
+            yield findings.about(processor, text, limit.advice)
 
 
 def _live(numbers: Measured) -> Mapping[str, PlugLive]:

@@ -1,137 +1,151 @@
-"""Causes of the state of a processor, for `flowctl why`; the most important first."""
+"""The findings that concern one processor, for `flowctl why`; the most important first.
+
+To those of `checks`, it adds what is too slow or too detailed for a whole cluster.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
-from flowctl.errors import BrokerUnavailable
 from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.cluster.findings import Finding, Severity
+from flowctl.model.networks.embedding import copies_of
 from flowctl.model.networks.flow import Processor
-from flowctl.model.states import CallStatus, DeploymentStatus, ProcessorStatus
-from flowctl.services.cluster import fleet, health, locks, obstacles, processors, running_calls
-from flowctl.services.cluster.obstacles import Reason
+from flowctl.model.states import CallStatus, DeploymentStatus
+from flowctl.planning import findings
+from flowctl.planning.health import progress
+from flowctl.services.cluster import fleet, locks, processors, running_calls
 from flowctl.services.control import Control
-from flowctl.services.monitoring import blocked_messages
-from flowctl.services.networks import edited_files, outdated_copies
-from flowctl.services.queues import queues
+from flowctl.services.monitoring import blocked_messages, checks, queue_rates
+from flowctl.services.monitoring.checks import Observation
+from flowctl.services.networks import edited_files
 from flowctl.text.formatting import first_of, plural
 
 
-def why(control: Control, address: str) -> tuple[Processor, list[Reason]]:
-    """Return a processor and the reasons for its state, the likeliest first.
+def why(control: Control, address: str) -> tuple[Processor, list[Finding]]:
+    """Return a processor and the findings that concern it, the likeliest cause first.
 
-    If it stands for a network, these are the reasons of all its copies.
+    If it stands for a network, these are the findings of all its copies.
     """
-    found = locks.with_locks(control, [processors.find(control, address)])[0]
-    if found.spec.network:
-        _, *copies = processors.with_copies(control, found)
-        parts = [(copy.name, why(control, f"{copy.network}/{copy.name}")[1]) for copy in copies]
-        reasons = [
-            replace(reason, what=f"{name}: {reason.what}") for name, own in parts for reason in own
-        ]
-        behind = outdated_copies.reason(control, found.network)
-        return found, [behind, *reasons] if behind else reasons
-    state = health.check_desired(found)
-    reasons = [
-        *blocked_messages.asked(found),
-        *_missing(control, found),
-        *_error(found),
-        *_ending(control, found),
-        *_placement(control, found),
-        *_code(control, found),
-        *_waiting(control, found),
-        *_failed(control, found),
+    recorded = processors.find(control, address)
+    seen = checks.observe(control, recorded.network)
+    numbers = queue_rates.measured(control, seen.network) if seen.queues is not None else ()
+    general = [*checks.run(seen), *queue_rates.bottlenecks(numbers)]
+    every = locks.with_locks(control, seen.processors)
+    processor = next((item for item in every if item.id == recorded.id), recorded)
+    if not processor.spec.network:
+        return processor, _explain(seen, general, processor)
+    found = [finding for finding in general if finding.kind == "network"]
+    for copy in copies_of(every, processor):
+        own = _explain(seen, general, copy)
+        found += [replace(finding, text=f"{copy.name}: {finding.text}") for finding in own]
+    return processor, found
+
+
+def _explain(seen: Observation, general: Sequence[Finding], processor: Processor) -> list[Finding]:
+    control = seen.control
+    found = [
+        *findings.requests(processor),
+        *_causes(seen, general, processor),
+        *_ending(control, processor),
+        *_errors(control, processor),
+        *_code(control, processor),
+        *_waiting(seen, processor),
+        *(finding for finding in general if finding.processor == processor.name),
     ]
-    if not reasons:
-        reasons = [Reason(what=state.sentence + (", as requested" if state.done else ""))]
-    return found, [*reasons, *_lock(found)]
+    if not any(finding.kind == "call" for finding in found):
+        found += _earlier_failures(control, processor)
+    if not found:
+        text = f"{progress(processor).sentence}, as requested"
+        found = [findings.about(processor, text, severity=Severity.OK)]
+    return checks.distinct([*found, *_lock(processor)])
 
 
-def _missing(control: Control, found: Processor) -> list[Reason]:
-    """Return missing daemons, if the processor is not in its desired state."""
-    if health.check_desired(found).done:
-        return []
-    return obstacles.daemons(fleet.leader(control), fleet.agents(control))
+def _causes(
+    seen: Observation, general: Sequence[Finding], processor: Processor
+) -> Iterator[Finding]:
+    """Yield the problems of servers and of its agents; of all daemons if it is not in its desired state."""
+    yield from seen.servers
+    state = findings.undesired_state(processor)
+    deployments = fleet.deployments(seen.control, processor.network, processor.name)
+    agents = {deployment.agent for deployment in deployments}
+    for finding in general:
+        is_own = finding.kind == "agent" and finding.name in agents
+        if is_own or (state and finding.check in ("scheduler", "agents")):
+            yield finding
+    if state:
+        yield state
 
 
-def _lock(found: Processor) -> Iterator[Reason]:
-    if lock := found.lock:
-        what = f"{lock.object} is {lock.sentence}; others cannot change it"
+def _lock(processor: Processor) -> Iterator[Finding]:
+    if lock := processor.lock:
+        text = f"{lock.object} is {lock.sentence}; others cannot change it"
         address = f"{lock.network}/{lock.name}" if lock.name else lock.network
-        yield Reason(what=what, remedy=f"flowctl unlock {lock.kind} {address}")
+        yield findings.about(processor, text, f"flowctl unlock {lock.kind} {address}")
 
 
-def _error(found: Processor) -> Iterator[Reason]:
-    if found.error:
-        remedy = f"flowctl show processor {found.name}"
-        yield Reason(what=found.error.strip(), remedy=remedy)
-    elif found.status is ProcessorStatus.PENDING:
-        yield Reason(what="its workers have not been placed yet", remedy="flowctl ls agents")
+def _ending(control: Control, processor: Processor) -> Iterator[Finding]:
+    if calls := running_calls.of_ending_workers(control, [processor]):
+        yield findings.about(processor, f"{processor.name} {calls}")
 
 
-def _ending(control: Control, found: Processor) -> Iterator[Reason]:
-    if calls := running_calls.of_ending_workers(control, [found]):
-        yield Reason(what=f"{found.name} {calls}")
+def _errors(control: Control, processor: Processor) -> Iterator[Finding]:
+    """Yield the errors of a processor, its deployments and workers that its state does not contain."""
+    state, error = progress(processor), processor.error
+    if error and (state.done or not state.has_error):
+        yield findings.about(processor, error, f"flowctl show processor {processor.name}")
+    for deployment in fleet.deployments(control, processor.network, processor.name):
+        if deployment.status is DeploymentStatus.ERROR and deployment.reason.strip() not in error:
+            yield findings.failed_deployment(deployment)
+    for worker in fleet.workers(control, processor.network, processor.name):
+        if worker.reason and worker.reason.strip() not in error:
+            text = f"worker {worker.name} is {worker.status}: {worker.reason}"
+            yield findings.about(processor, text)
 
 
-def _placement(control: Control, found: Processor) -> Iterator[Reason]:
-    for item in fleet.deployments(control, found.network, found.name):
-        if item.status in (DeploymentStatus.ERROR, DeploymentStatus.LOST):
-            what = f"deployment {item.name} on {item.agent} is {item.status}: {item.reason.strip()}"
-            if item.reason.strip() not in found.error:
-                yield Reason(what=what, remedy=f"flowctl logs {found.name}")
-    for worker in fleet.workers(control, found.network, found.name):
-        if worker.reason and worker.reason.strip() not in found.error:
-            yield Reason(what=f"worker {worker.name} is {worker.status}: {worker.reason}")
-
-
-def _code(control: Control, found: Processor) -> Iterator[Reason]:
+def _code(control: Control, processor: Processor) -> Iterator[Finding]:
     """Yield how the code that runs differs from the code on its hosts."""
-    restart = f"flowctl restart {found.name}"
-    code = edited_files.ask(control, found.network, [found.spec])
+    restart = f"flowctl restart {processor.name}"
+    code = edited_files.ask(control, processor.network, [processor.spec])
     for paths in code.files.values():
-        yield Reason(what=f"{first_of(paths)} changed since it was loaded", remedy=restart)
+        yield findings.about(processor, f"{first_of(paths)} changed since it was loaded", restart)
     for warning in code.warnings():
-        yield Reason(what=warning)
-    workers = fleet.workers(control, found.network, found.name)
+        yield findings.about(processor, warning)
+    workers = fleet.workers(control, processor.network, processor.name)
     commits = {worker.short_commit: worker.agent for worker in workers if worker.commit}
     if len(commits) > 1:
         shown = [f"{commit} on {agent}" for commit, agent in sorted(commits.items())]
-        kind = "images" if found.spec.container.image else "commits"
-        yield Reason(what=f"its workers run different {kind}: {first_of(shown)}", remedy=restart)
+        kind = "images" if processor.spec.container.image else "commits"
+        text = f"its workers run different {kind}: {first_of(shown)}"
+        yield findings.about(processor, text, restart)
 
 
-def _waiting(control: Control, found: Processor) -> Iterator[Reason]:
-    """Yield the waiting messages of the processor, with a remedy."""
-    try:
-        rows = queues.counted(control, found.network)
-    except BrokerUnavailable as error:
-        yield Reason(what=error.message, remedy="flowctl doctor")
-        return
-    if blocked := obstacles.broker(control):
-        yield blocked
-    mine = {queue.queue for queue in blocked_messages.queues_of(control, found)}
+def _waiting(seen: Observation, processor: Processor) -> Iterator[Finding]:
+    """Yield all waiting messages of a processor, with a remedy where more concurrency would help."""
+    name = processor.name
+    rows = [
+        row for row in seen.queues or () if row.role in ("socket", "plug") and row.reader == name
+    ]
     for row in rows:
-        if row.name in mine and row.delayed:
-            what = f"{plural(row.delayed, 'message')} in {row.name} delayed, or before a retry"
-            yield Reason(what=what, remedy=f"flowctl queue peek {row.name}")
-    waits = [row for row in rows if row.name in mine and row.due]
-    limit = blocked_messages.rate_of(found)
-    if waits and limit:
-        yield limit[0]
-    more = "" if limit or blocked_messages.of_processor(found) else f"flowctl scale {found.name}=+1"
-    for row in waits:
-        yield Reason(what=f"{plural(row.due, 'message')} waiting in {row.name}", remedy=more)
+        if row.delayed:
+            text = f"{plural(row.delayed, 'message')} in {row.name} delayed, or before a retry"
+            yield findings.about_queue(row.name, name, text, f"flowctl queue peek {row.name}")
+    limit = blocked_messages.rate_limit(processor)
+    if limit and any(row.due for row in rows):
+        yield limit
+    remedy = "" if limit or findings.of_processor(processor) else f"flowctl scale {name}=+1"
+    for row in rows:
+        if row.due:
+            waiting = findings.waiting_messages(row.name, name, row.due, row.reason)
+            yield replace(waiting, remedy=remedy)
 
 
-def _failed(control: Control, found: Processor) -> Iterator[Reason]:
-    wanted = CallFilter(
-        network=found.network, processor=found.name, status=(CallStatus.FAILED,), limit=1
+def _earlier_failures(control: Control, processor: Processor) -> Iterator[Finding]:
+    failed = CallFilter(
+        network=processor.network, processor=processor.name, status=(CallStatus.FAILED,), limit=1
     )
-    newest, total = control.store.traffic.calls(wanted)
-    if newest and newest[0].failure:
-        failure = newest[0].failure
-        what = f"{plural(total, 'call')} failed, the last with {failure.type}: {failure.message}"
-        yield Reason(what=what, remedy=f"flowctl show call {newest[0].id[:12]}")
+    newest, total = control.store.traffic.calls(failed)
+    if newest:
+        yield findings.failed_calls(newest[0], total)

@@ -9,11 +9,11 @@ from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import FOLLOW, Entry
 from flowctl.recipe.changes.diff import Changes
 from flowctl.services import change_log
-from flowctl.services.cluster.obstacles import Reason
+from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.services.control import Control
 
 
-def reason(control: Control, network: str) -> Reason | None:
+def check(control: Control, network: str) -> Finding | None:
     """Return why the copies in a network differ from the networks that it uses; None if they do not.
 
     The scheduler updates them, unless its account may not change recipes. Users who cannot see all these networks
@@ -27,12 +27,14 @@ def reason(control: Control, network: str) -> Reason | None:
     try:
         changes = flows.with_copies(Changes(network=network, new=False))
     except Refused as error:
-        what = f"network {network} keeps its present copy of {names}: {error.message}"
-        return Reason(what=what, remedy=error.remedy)
-    if changes.is_empty:
-        return None
-    what = f"network {network} runs an earlier version of {names}"
-    return Reason(what=what, remedy=f"flowctl export {network} | flowctl apply -y -")
+        text = f"network {network} keeps its present copy of {names}: {error.message}"
+        remedy = error.remedy
+    else:
+        if changes.is_empty:
+            return None
+        text = f"network {network} runs an earlier version of {names}"
+        remedy = f"flowctl export {network} | flowctl apply -y -"
+    return Finding("copies", Severity.NOTICE, text, remedy, kind="network", name=network)
 
 
 def renew(control: Control, network: str) -> bool:
@@ -42,7 +44,7 @@ def renew(control: Control, network: str) -> bool:
         Denied: the user may not change the network.
         Refused: it needs a socket that does not exist any more, or another person locked it.
     """
-    if reason(control, network) is None:
+    if check(control, network) is None:
         return False
     control.may_write(Right.DEVELOP, network)
 

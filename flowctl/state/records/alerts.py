@@ -40,6 +40,19 @@ class Alerts(Repository):
             if self.database.change(row):
                 self._record(alert, "raised", alert.sentence)
 
+    @writing
+    def reword(self, alerts: Iterable[Alert], *, term: int) -> None:
+        """Replace active alerts by these, without events.
+
+        Raises:
+            Conflict: another term has begun.
+        """
+        check_term(self.database, term)
+        for alert in alerts:
+            # Accounts of schedulers may insert and delete alerts, but not update them.
+            if delete(self.database, AlertRow, *_is(alert)):
+                self.database.change(AlertRow.insert(**structs.asdict(alert)))
+
     def _record(self, alert: Alert, action: str, note: str) -> None:
         record(self.database, "alert", alert.object, action, note, alert.network)
 

@@ -1,0 +1,238 @@
+"""The findings about agents, processors, queues and calls: each condition and its words.
+
+Services and the scheduler read the objects; `services/monitoring/checks.py` runs all checks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from datetime import datetime, timedelta
+
+from msgspec.structs import replace
+
+from flowctl.model.calls.calls import Call
+from flowctl.model.cluster.findings import Finding, Severity
+from flowctl.model.cluster.fleet import Agent, Deployment, Lease, Worker
+from flowctl.model.networks.flow import Processor
+from flowctl.model.states import AgentStatus, Desired, WorkerStatus
+from flowctl.planning.health import progress
+from flowctl.text.formatting import duration, plural
+
+DEAD_LETTERS = "dead letters"
+"""The name of the check."""
+WAITING = "{0} waiting in {1}"
+"""The text for a number of messages and their queue."""
+_SILENCE = timedelta(seconds=10)
+"""Time without a heartbeat after which an agent counts as absent, while no scheduler monitors it."""
+_RENEWAL = timedelta(days=30)
+"""Time before its expiry from which a certificate should be renewed."""
+
+NO_SCHEDULER = Finding(
+    "scheduler",
+    Severity.ERROR,
+    "no active scheduler: no workers are placed, no schedules run",
+    "flowctl up, or start schedulerd",
+)
+NO_AGENT = Finding(
+    "agents",
+    Severity.ERROR,
+    "no running agent: no calls can be executed",
+    "flowctl up, or start agentd on a host",
+)
+
+# Daemons and servers
+
+
+def missing_daemons(leader: Lease | None, agents: Iterable[Agent]) -> list[Finding]:
+    """Return which daemons are missing, so that nothing is placed or executed."""
+    return list(filter(None, (None if leader else NO_SCHEDULER, missing_agent(agents))))
+
+
+def missing_agent(agents: Iterable[Agent]) -> Finding | None:
+    """Return why no agent accepts new workers; None if one does."""
+    drained = ""
+    for agent in agents:
+        if agent.status is AgentStatus.RUNNING:
+            return None
+        if (agent.status, agent.requested_status) == (AgentStatus.DRAINING, Desired.PAUSED):
+            drained = drained or agent.name
+    if not drained:
+        return NO_AGENT
+    text = "all running agents are drained: no new workers are placed"
+    return Finding("agents", Severity.ERROR, text, f"flowctl agent resume {drained}")
+
+
+def silent_agent(agent: Agent, now: datetime, *, has_scheduler: bool) -> Finding | None:
+    """Return a finding if an agent should send heartbeats, but does not."""
+    is_overdue = not has_scheduler and now - agent.heartbeat_at > _SILENCE
+    if agent.status is AgentStatus.LOST:
+        state = "is lost: no heartbeat, its work moves to other agents where possible"
+    elif agent.status is AgentStatus.SUSPECT:
+        state = "is suspect: no heartbeat, its work has not moved yet"
+    elif is_overdue and agent.status is not AgentStatus.STOPPED:
+        state = "does not respond"
+    else:
+        return None
+    text = f"agent {agent.name} {state}"
+    remedy = f"start agentd there, or if the host is gone: flowctl agent rm {agent.name}"
+    return Finding("agents", Severity.ERROR, text, remedy, kind="agent", name=agent.name)
+
+
+def of_agent(
+    agent: Agent, workers: Iterable[Worker], now: datetime, *, has_scheduler: bool
+) -> Iterator[Finding]:
+    """Yield the findings about an agent and its host; `workers` may include those of other agents."""
+    if silent := silent_agent(agent, now, has_scheduler=has_scheduler):
+        yield silent
+    if agent.status is not AgentStatus.RUNNING:
+        return  # what it reported last is out of date
+    texts = [f"the disk of agent {agent.name} is full"] if agent.resources.is_disk_full else []
+    reasons = [
+        worker.reason.partition("\n")[0]
+        for worker in workers
+        if worker.status is WorkerStatus.UNREACHABLE and worker.agent == agent.name
+    ]
+    if reasons:
+        count = plural(len(reasons), "worker")
+        texts.append(f"{count} on agent {agent.name} cannot work: {reasons[0]}")
+    for text in texts:
+        yield Finding("hosts", Severity.ERROR, text, kind="agent", name=agent.name)
+    if clock := wrong_clock(agent.resources.clock_offset, agent.name):
+        yield clock
+
+
+def wrong_clock(offset: float, agent: str = "") -> Finding | None:
+    """Return a finding if the clock of an agent, or else of this host, differs by `offset` seconds."""
+    if not offset:
+        return None
+    owner = f"agent {agent}" if agent else "this host"
+    side = "ahead of" if offset > 0 else "behind"
+    text = f"the clock of {owner} is {duration(abs(offset))} {side} the database's"
+    remedy = "run a time service on all hosts"
+    return Finding("clock", Severity.NOTICE, text, remedy, kind=agent and "agent", name=agent)
+
+
+def blocked_broker(reason: str, remedy: str = "") -> Finding:
+    """Return the finding about a broker that refuses messages or does not respond."""
+    return Finding("broker", Severity.CRITICAL, f"the broker accepts no messages: {reason}", remedy)
+
+
+def certificate(name: str, expires_at: datetime, now: datetime) -> Finding:
+    """Return when a certificate expires, with a remedy if that is soon."""
+    is_expired = expires_at <= now
+    text = f"the {name} expire{'d' if is_expired else 's'} on {expires_at:%Y-%m-%d}"
+    if expires_at - now >= _RENEWAL:
+        return Finding("certificates", Severity.OK, text)
+    severity = Severity.CRITICAL if is_expired else Severity.NOTICE
+    return Finding("certificates", severity, text, "renew it")
+
+
+# Processors
+
+
+def about(
+    processor: Processor, text: str, remedy: str = "", severity: Severity = Severity.NOTICE
+) -> Finding:
+    """Return a finding about a processor; further lines of `text` become its details."""
+    first, newline, rest = text.strip().partition("\n")
+    return Finding(
+        "processors", severity, first, remedy, newline + rest,
+        kind="processor", name=processor.name, network=processor.network, processor=processor.name,
+    )  # fmt: skip
+
+
+def of_processor(processor: Processor) -> list[Finding]:
+    """Return why a processor accepts no calls, or fewer than it should; requests of users come first."""
+    return list(filter(None, (*requests(processor), undesired_state(processor))))
+
+
+def requests(processor: Processor) -> Iterator[Finding]:
+    """Yield the requests of users that prevent a processor from accepting calls."""
+    name, spec = processor.name, processor.spec
+    if not spec.enabled:
+        text = f"{name} is disabled (`enabled: false`)"
+        yield about(processor, text, "change the recipe and apply it")
+    elif processor.requested_status is not Desired.RUNNING:
+        text = f"{name} is {processor.requested_status} on request"
+        yield about(processor, text, f"flowctl start {name}")
+    if gate := closed_gate(processor):
+        yield gate
+    if not spec.cpus and not spec.scale:
+        yield about(processor, f"{name} is scaled to concurrency 0", f"flowctl scale {name}=1")
+
+
+def closed_gate(processor: Processor) -> Finding | None:
+    """Return a finding if a processor is a closed gate."""
+    if not processor.closed:
+        return None
+    name = processor.name
+    return about(processor, f"gate {name} is closed", f"flowctl gate open {name}")
+
+
+def undesired_state(processor: Processor) -> Finding | None:
+    """Return a finding if a processor is not in its desired state."""
+    state = progress(processor)
+    if state.done:
+        return None
+    text = f"{processor.network}/{state.sentence}"
+    if not state.has_error:
+        return about(processor, text, severity=Severity.PENDING)
+    text = "\n".join((text, *processor.error.splitlines()[1:]))
+    remedy = f"flowctl show processor {processor.network}/{processor.name}"
+    return about(processor, text, remedy, Severity.ERROR)
+
+
+def failed_deployment(deployment: Deployment) -> Finding:
+    """Return the finding about a deployment that is lost or in error."""
+    reason, newline, rest = deployment.reason.strip().partition("\n")
+    state = f"deployment {deployment.name} on {deployment.agent} is {deployment.status}"
+    return Finding(
+        "deployments", Severity.ERROR, f"{state}: {reason}" if reason else state,
+        f"flowctl logs {deployment.processor}", newline + rest,
+        kind="deployment", name=deployment.name, network=deployment.network,
+        processor=deployment.processor,
+    )  # fmt: skip
+
+
+# Queues and calls
+
+
+def about_queue(queue: str, processor: str, text: str, remedy: str = "") -> Finding:
+    """Return a notice about a queue that belongs to a processor."""
+    return Finding(
+        "queues", Severity.NOTICE, text, remedy,
+        kind="queue", name=queue, network=queue.partition(".")[0], processor=processor,
+    )  # fmt: skip
+
+
+def waiting_messages(queue: str, processor: str, count: int, reason: str) -> Finding:
+    """Return the finding about waiting messages; `reason` is why they are not consumed, if so."""
+    text = WAITING.format(plural(count, "message"), queue)
+    return about_queue(queue, processor, f"{text}: {reason}" if reason else text)
+
+
+def orphaned_messages(queue: str, count: int) -> Finding:
+    """Return the finding about messages whose socket or plug was removed."""
+    text = f"{plural(count, 'message')} in {queue}, which has no consumer any more"
+    found = about_queue(queue, "", text, "flowctl queue move, or flowctl queue purge")
+    return replace(found, severity=Severity.ERROR)
+
+
+def dead_letters(queue: str, processor: str, count: int) -> Finding:
+    """Return the finding about a queue of dead letters that is not empty."""
+    text = f"{plural(count, 'dead letter')} in {queue}"
+    found = about_queue(queue, processor, text, "flowctl errors lists the failed calls")
+    return replace(found, check=DEAD_LETTERS, severity=Severity.WARNING)
+
+
+def failed_calls(last: Call, count: int, period: str = "") -> Finding:
+    """Return the finding about `count` failed calls of one processor, of which `last` is the newest."""
+    processor = last.socket.partition(".")[0]
+    text = f"{plural(count, 'call')} of {last.network}/{processor} failed {period}".rstrip()
+    if last.failure:
+        text += f", the last with {last.failure.type}"
+    return Finding(
+        "calls", Severity.WARNING, text, f"flowctl show call {last.id[:12]}",
+        f": {last.failure.message}" if last.failure else "",
+        kind="call", name=last.id, network=last.network, processor=processor,
+    )  # fmt: skip

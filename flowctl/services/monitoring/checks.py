@@ -1,0 +1,249 @@
+"""The checks of a running cluster, for `status`, `why`, `doctor` and the cockpit.
+
+`observe` reads what several checks need, and `run` returns the findings of all `CHECKS`. Conditions
+and words that alerts, waits or listings need too are in `planning/findings.py`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import timedelta
+
+from flowctl.clock import host_offset
+from flowctl.errors import BrokerUnavailable, Denied
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Call
+from flowctl.model.cluster.alerts import subject
+from flowctl.model.cluster.findings import Finding, Severity
+from flowctl.model.cluster.fleet import Agent, Lease, Worker
+from flowctl.model.networks.flow import Processor
+from flowctl.model.networks.naming import DEAD
+from flowctl.model.states import CallStatus, DeploymentStatus
+from flowctl.model.summaries import QueueRow
+from flowctl.planning import findings
+from flowctl.planning.alert_rules import CHECKED_RULES
+from flowctl.services.cluster import fleet, health, obstacles
+from flowctl.services.control import Control
+from flowctl.services.monitoring import alerts, blocked_messages
+from flowctl.services.object_names import scope, unknown
+from flowctl.services.queues import queues
+from flowctl.services.queues.orphaned_queues import LEFT
+from flowctl.text.formatting import age, duration
+
+_LONG_TRANSACTION = 60.0
+_SKEW = 5.0
+"""Maximum seconds that a heartbeat may be in the future."""
+_MOST_FAILURES = 1000
+"""Maximum failures of one minute that are read."""
+
+
+@dataclass(frozen=True)
+class Observation:
+    """A network, or all, with the daemons and servers at about one moment."""
+
+    control: Control
+    network: str
+    leader: Lease | None
+    agents: Sequence[Agent]
+    workers: Sequence[Worker]
+    processors: Sequence[Processor]
+    queues: Sequence[QueueRow] | None
+    """None if the broker did not respond, or was left out."""
+    servers: Sequence[Finding]
+    """Why the database or the broker accepts no changes."""
+
+
+def observe(
+    control: Control, network: str = "", *, with_broker: bool = True, may_write: bool = True
+) -> Observation:
+    """Read a network, or all. Only with `may_write` is the database probed by a write without effect."""
+    network = scope(control, network)
+    workers = control.store.fleet.workers(network=network)
+    processors = health.as_they_are(control, network, workers)
+    database = obstacles.database(control) if may_write else None
+    rows, broker = _read_queues(control, network, processors) if with_broker else (None, None)
+    return Observation(
+        control=control,
+        network=network,
+        leader=fleet.leader(control),
+        agents=fleet.agents(control),
+        workers=workers,
+        processors=processors,
+        queues=rows,
+        servers=list(filter(None, (database, broker))),
+    )
+
+
+def _read_queues(
+    control: Control, network: str, processors: Sequence[Processor]
+) -> tuple[list[QueueRow] | None, Finding | None]:
+    try:
+        rows = queues.counted(control, network)
+    except BrokerUnavailable as error:
+        return None, findings.blocked_broker(error.message, error.remedy)
+    return blocked_messages.explained(control, rows, network, processors), obstacles.broker(control)
+
+
+def run(seen: Observation) -> list[Finding]:
+    """Return the findings of all checks that the user has the rights for, causes before their effects."""
+    found = list(seen.servers)
+    for check in CHECKS:
+        with suppress(Denied):
+            found += check(seen)
+    return distinct(found)
+
+
+def distinct(found: Iterable[Finding]) -> list[Finding]:
+    """Return the first finding of each text in each network."""
+    first: dict[tuple[str, str], Finding] = {}
+    for finding in found:
+        first.setdefault((finding.network, finding.text), finding)
+    return list(first.values())
+
+
+def _network(seen: Observation) -> Iterator[Finding]:
+    if error := unknown(seen.control, seen.network):
+        yield Finding("network", Severity.ERROR, error.message, error.remedy)
+
+
+def _daemons(seen: Observation) -> Iterator[Finding]:
+    yield from findings.missing_daemons(seen.leader, seen.agents)
+    now, has_scheduler = seen.control.clock.now(), seen.leader is not None
+    for agent in seen.agents:
+        yield from findings.of_agent(agent, seen.workers, now, has_scheduler=has_scheduler)
+
+
+def _processors(seen: Observation) -> Iterator[Finding]:
+    yield from filter(None, map(findings.undesired_state, seen.processors))
+    yield from filter(None, map(findings.closed_gate, seen.processors))
+
+
+def _deployments(seen: Observation) -> Iterator[Finding]:
+    for deployment in fleet.deployments(seen.control, seen.network):
+        if deployment.status is DeploymentStatus.LOST:
+            yield findings.failed_deployment(deployment)
+
+
+def _queues(seen: Observation) -> Iterator[Finding]:
+    return filter(None, map(of_queue, seen.queues or ()))
+
+
+def of_queue(row: QueueRow) -> Finding | None:
+    """Return the finding about a queue whose messages are not consumed; `row` needs its reason."""
+    if not row.held:
+        return None
+    if has_dead_letters(row):
+        return findings.dead_letters(row.name, row.reader if row.role == "dead" else "", row.held)
+    if row.role == LEFT:
+        return findings.orphaned_messages(row.name, row.held)
+    if not row.reason:
+        return None
+    return findings.waiting_messages(row.name, row.reader, row.due, row.reason)
+
+
+def has_dead_letters(row: QueueRow) -> bool:
+    """Return whether a queue is for the dead letters of a socket, which may have been removed."""
+    return row.role == "dead" or (row.role == LEFT and row.name.endswith(DEAD))
+
+
+def _calls(seen: Observation) -> Iterator[Finding]:
+    return (finding for finding, _ in recent_failures(seen.control, seen.network))
+
+
+def recent_failures(control: Control, network: str = "") -> list[tuple[Finding, int]]:
+    """Return a finding for each processor whose calls failed in the last minute, with their number."""
+    recent = CallFilter(
+        network=network, status=(CallStatus.FAILED,), limit=_MOST_FAILURES, most=1,
+        since=control.clock.now() - timedelta(minutes=1),
+    )  # fmt: skip
+    traffic = control.store.traffic
+    failed: dict[tuple[str, str], list[Call]] = {}
+    for call in traffic.calls(recent)[0] if traffic.call_count(recent) else ():
+        failed.setdefault((call.network, call.socket.partition(".")[0]), []).append(call)
+    return [
+        (findings.failed_calls(calls[0], len(calls), "in the last minute"), len(calls))
+        for _, calls in sorted(failed.items())
+    ]
+
+
+def _library(seen: Observation) -> Iterator[Finding]:
+    processors = {f"{item.network}/{item.name}": item for item in seen.processors if item.spec.library}
+    if processors:
+        from flowctl.services.editing import library  # loads the recipe parser
+
+        for outdated in library.outdated(seen.control, processors.values()):
+            yield findings.about(processors[outdated.address], outdated.text, outdated.remedy)
+
+
+def _copies(seen: Observation) -> Iterator[Finding]:
+    if users := {processor.network for processor in seen.processors if processor.spec.network}:
+        from flowctl.services.networks import outdated_copies
+
+        yield from filter(None, (outdated_copies.check(seen.control, name) for name in sorted(users)))
+
+
+def _clocks(seen: Observation) -> Iterator[Finding]:
+    """Check the clock of this host, and of agents that cannot compare theirs with the database's."""
+    clock = seen.control.clock
+    found = [findings.wrong_clock(round(host_offset(clock)))]
+    for agent in seen.agents:
+        ahead = (agent.heartbeat_at - clock.now()).total_seconds()
+        if ahead > _SKEW and not agent.resources.clock_offset:
+            found.append(findings.wrong_clock(round(ahead), agent.name))
+    return filter(None, found)
+
+
+def _transactions(seen: Observation) -> Iterator[Finding]:
+    since = seen.control.store.events.held_since()
+    seconds = (seen.control.clock.now() - since).total_seconds() if since else 0.0
+    if seconds >= _LONG_TRANSACTION:
+        text = (
+            f"a transaction in the database has been open for {duration(seconds)}:"
+            " `listen`, adaptors and counters of calls wait for it"
+        )
+        remedy = "end it: see backend_xid in pg_stat_activity"
+        yield Finding("transactions", Severity.NOTICE, text, remedy)
+
+
+def _alerts(seen: Observation) -> Iterator[Finding]:
+    """Yield the active alerts about what only the scheduler measures."""
+    for alert in alerts.listed(seen.control, seen.network):
+        if alert.rule in CHECKED_RULES:
+            continue
+        severity = Severity.WARNING if alert.severity == "critical" else Severity.NOTICE
+        kind, name = subject(alert.kind, alert.object, alert.name)
+        readers = (row.reader for row in seen.queues or () if (kind, name) == ("queue", row.name))
+        yield Finding(
+            "alerts", Severity.ERROR if alert.kind == "adaptor" else severity, alert.sentence,
+            details=f", since {age(alert.at, seen.control.clock.now())}",
+            kind=kind, name=name, network=alert.network,
+            processor=name.partition(".")[0] if kind in ("processor", "socket") else next(readers, ""),
+        )  # fmt: skip
+
+
+CHECKS: tuple[Callable[[Observation], Iterable[Finding]], ...] = (
+    _network,
+    _daemons,
+    _processors,
+    _deployments,
+    _queues,
+    _calls,
+    _library,
+    _copies,
+    _clocks,
+    _transactions,
+    _alerts,
+)
+
+
+def of_agent(control: Control, agent: Agent, workers: Iterable[Worker]) -> list[Finding]:
+    """Return the findings about one agent, for its details."""
+    has_scheduler = fleet.leader(control) is not None
+    return list(findings.of_agent(agent, workers, control.clock.now(), has_scheduler=has_scheduler))
+
+
+def of_processor(control: Control, processor: Processor) -> list[Finding]:
+    """Return the findings about the state of one processor, for its details."""
+    return findings.of_processor(health.live(control, processor))
