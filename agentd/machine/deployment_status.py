@@ -1,14 +1,24 @@
-"""The status of a deployment that the agent reports, derived from its state. Pure."""
+"""The status of deployments that the agent reports, derived from their state. Pure."""
 
 from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
 
 from agentd.machine.deployment_state import DeploymentState, WorkerProcess
 from agentd.machine.exit_reasons import MAX_REASON, truncate
 from agentd.machine.inputs import WorkerReport
-from flowctl.model.states import DeploymentStatus, Desired, WorkerStatus
+from flowctl.model.states import SERVING, DeploymentStatus, Desired, WorkerStatus
 from flowctl.text.formatting import plural
 
 IDLE = "idle, starts with the first message"
+_ACTIVITIES = {
+    DeploymentStatus.BUILDING: "building",
+    DeploymentStatus.STARTING: "starting",
+    DeploymentStatus.STOPPING: "stopping",
+    DeploymentStatus.PAUSED: "paused:",
+    DeploymentStatus.ERROR: "failed:",
+}
 
 
 def describe(state: DeploymentState, *, ending: bool) -> tuple[DeploymentStatus, str]:
@@ -95,3 +105,28 @@ def _unsettled(state: DeploymentState, report: WorkerReport) -> bool:
     """Return whether executors are being added or removed; replacing a crashed one does not count."""
     cpus = state.wanted.deployment.cpus if state.wanted else report.executors
     return cpus not in (report.executors, state.reached_concurrency)
+
+
+def activities(
+    active: Sequence[tuple[DeploymentState, DeploymentStatus]], resting: Iterable[DeploymentStatus]
+) -> list[str]:
+    """Return a phrase for each activity, from active deployments and the statuses of resting ones."""
+    counts = Counter(resting) + Counter(status for _, status in active)
+    serving = [state for state, status in active if status in SERVING and not state.idle]
+    idle = sum(counts[status] for status in SERVING) - len(serving)
+    parts = [_summarize_serving(serving)] if serving else []
+    parts += [f"{plural(idle, 'deployment')} idle"] if idle else []
+    return parts + [
+        f"{activity} {plural(counts[status], 'deployment')}"
+        for status, activity in _ACTIVITIES.items()
+        if counts[status]
+    ]
+
+
+def _summarize_serving(deployments: list[DeploymentState]) -> str:
+    concurrency = sum(
+        state.worker.report.executors
+        for state in deployments
+        if state.worker and state.worker.report
+    )
+    return f"{plural(len(deployments), 'worker')} running, concurrency {concurrency}"

@@ -13,7 +13,6 @@ from collections.abc import Callable, Iterator
 from functools import singledispatchmethod
 from math import inf
 
-from agentd.machine.activities import activities
 from agentd.machine.daemon_actions import Command, Exit, ReportAgent, ReportDeployment, ReportWorker
 from agentd.machine.deployment_state import (
     DeploymentState,
@@ -25,7 +24,7 @@ from agentd.machine.deployment_state import (
     set_assignment,
     update_worker,
 )
-from agentd.machine.deployment_status import describe
+from agentd.machine.deployment_status import activities, describe
 from agentd.machine.idle_deployments import as_idle, end_idle, follow_idle, is_waking, rests, wake
 from agentd.machine.inputs import (
     UNKNOWN_VERSION,

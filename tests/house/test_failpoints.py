@@ -1,5 +1,6 @@
 """Every crash window that is named exists in the code, every one in the code is named and tried."""
 
+import ast
 import re
 from pathlib import Path
 
@@ -23,9 +24,20 @@ def test_every_window_is_tried() -> None:
     others = {
         p for p in POINTS if not p.startswith(("worker.", "agent.")) and p != "scheduler.placed"
     }
-    texts = [
-        path.read_text()
+    used = {
+        text.partition(":")[0]
         for path in (ROOT / "tests").rglob("test_*.py")
         if path.name not in ("test_crash_windows.py", "test_failpoints.py")
-    ]
-    assert {point for point in others if any(point in text for text in texts)} == others
+        for text in strings_in_code(path.read_text())
+    }
+    assert others - used == set()
+
+
+def strings_in_code(source: str) -> list[str]:
+    """Return the string literals of a module that sets failpoints, without comments and docstrings."""
+    if "FAILPOINT" not in source and "failpoint" not in source:
+        return []
+    nodes = list(ast.walk(ast.parse(source)))
+    docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
+    literals = [node for node in nodes if isinstance(node, ast.Constant) and node not in docstrings]
+    return [node.value for node in literals if isinstance(node.value, str)]

@@ -22,10 +22,10 @@ from flowctl.broker.embedded import rows as rows
 from flowctl.broker.embedded import sessions
 from flowctl.broker.embedded.delivery_thread import DeliveryThread
 from flowctl.broker.embedded.offer_sender import OfferSender
-from flowctl.broker.embedded.places import locate
 from flowctl.broker.embedded.reader import (
     Reader,
     export,
+    locate,
     read_after,
     read_depth,
     read_queues,

@@ -4,6 +4,6 @@
 connection that reconnects, and `channel_script` a dialogue over a channel. `publish` pipelines
 confirms; `consume` delivers messages within a `window` that is made of several consumers
 (`prefetch`). `admin` and `read` inspect and move messages, `topology` declares queues, `arguments`
-defines their arguments and translates errors, and `wire`, `codec` and `fields` encode and decode
-messages.
+defines their arguments and translates errors, and `amqp` encodes and decodes messages.
+`management` manages users and policies.
 """

@@ -19,14 +19,14 @@ from flowctl.broker.base import Broken, Delivery
 from flowctl.broker.rabbit.amqp.codec import Delivered, encode_settled
 from flowctl.broker.rabbit.arguments import refused_name
 from flowctl.broker.rabbit.channel_script import ScriptRunner
-from flowctl.broker.rabbit.closing import close_channel
 from flowctl.broker.rabbit.connection import RabbitConnection, channel_loss, refusal_of
 from flowctl.broker.rabbit.held import TrackedDeliveries
 from flowctl.broker.rabbit.loop import Loop
-from flowctl.broker.rabbit.prefetch import QueueConsumers, SubscriptionConsumers, shares
+from flowctl.broker.rabbit.prefetch import QueueConsumers, SubscriptionConsumers, cancel, shares
 from flowctl.broker.rabbit.read import parse_delivery
 from flowctl.broker.rabbit.refused import RefusedQueues
 from flowctl.broker.rabbit.topology import Topology, ensure
+from flowctl.broker.rabbit.window import UnsettledDeliveries
 from flowctl.errors import FlowError, NotFound
 from flowctl.model.ids import new_id
 
@@ -39,6 +39,8 @@ _REOPEN = 0.5
 _Tags = Sequence[tuple[int, int]]
 
 _log = logging.getLogger(__name__)
+CLOSE_WITHIN = 3.0
+"""Seconds after which the channel is closed although cancels were not confirmed."""
 
 
 class RabbitSubscription:
@@ -378,3 +380,32 @@ class RabbitSubscription:
             close_channel(self._loop, channel, self._flows, self._intake)
         except AMQPError:
             done()
+
+
+def close_channel(
+    loop: Loop, channel: Any, consumers: SubscriptionConsumers, deliveries: UnsettledDeliveries[Any]
+) -> None:
+    """Cancel the consumers, return their deliveries, then close the channel.
+
+    A queue confirms a cancel only after the acknowledgements before it, which could be lost if the
+    channel closed at once. Deliveries that a closing channel returns count as failed.
+    """
+    left = set(consumers.living())
+
+    def close() -> None:
+        if channel.is_open:
+            # This includes deliveries that arrived before the cancel was confirmed.
+            if deliveries.unsettled:
+                channel.basic_nack(max(deliveries.unsettled), multiple=True)
+                deliveries.lost()
+            channel.close()
+
+    def on_cancelled(frame: Any) -> None:
+        left.discard(frame.method.consumer_tag)
+        if not left:
+            close()
+
+    channel.add_callback(on_cancelled, [spec.Basic.CancelOk], one_shot=False)
+    for tag in consumers.tags():
+        cancel(channel, tag)
+    loop.later(CLOSE_WITHIN if left else 0.0, close)

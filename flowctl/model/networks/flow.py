@@ -18,13 +18,24 @@ from flowctl.model.networks.container import Container
 from flowctl.model.networks.limits import QueueLimits, Rate, Retry, Scale
 from flowctl.model.networks.locks import Lock
 from flowctl.model.networks.nodes import TYPE_HELP, Inline, ProcessorType
-from flowctl.model.networks.original import Original
 from flowctl.model.networks.reservations import Reservation
 from flowctl.model.networks.schedule import Schedule
 from flowctl.model.networks.secret import SecretReference
 from flowctl.model.networks.source import Source as Source
 from flowctl.model.networks.source import SourceKind as SourceKind
 from flowctl.model.states import Desired, ProcessorStatus
+from flowctl.text.formatting import duration
+
+
+class Original(Struct, frozen=True, kw_only=True):
+    """The processor that another one is a copy of."""
+
+    network: str
+    name: str
+    user: str
+    """The processor of the same network as the copy that stands for `network`."""
+    cpus: int
+    """The concurrency that was copied; that of the copy is kept until this changes."""
 
 
 class Track(StrEnum):
@@ -384,3 +395,18 @@ class Topology(Struct, frozen=True, kw_only=True):
     processors: tuple[Processor, ...]
     sockets: tuple[Socket, ...]
     plugs: tuple[Plug, ...]
+
+
+def schedule_text(schedule: Schedule | None) -> str:
+    """Return a schedule in one line; empty without a schedule."""
+    if schedule is None:
+        return ""
+    if schedule.cron:
+        return f"cron {schedule.cron} {schedule.timezone}"
+    return f"every {duration(schedule.every)}" if schedule.every else f"at {schedule.at}"
+
+
+def join_text(spec: SocketSpec) -> str:
+    """Return the join rule of a socket: `zip`, `latest by run`, `zip, wait all`."""
+    rule = f"{spec.join.mode} by run" if spec.join.by_run else str(spec.join.mode)
+    return f"{rule}, wait all" if spec.wait_all else rule

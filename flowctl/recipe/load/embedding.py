@@ -14,10 +14,9 @@ from msgspec import structs
 from flowctl.errors import NotFound
 from flowctl.model.calls.canvas import COMPLETE, START
 from flowctl.model.networks.embedding import owner
-from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec, ProcessorSpec
+from flowctl.model.networks.flow import NetworkSpec, Original, PlugKind, PlugSpec, ProcessorSpec
 from flowctl.model.networks.naming import links_networks, plug_name
 from flowctl.model.networks.nodes import ProcessorType
-from flowctl.model.networks.original import Original
 from flowctl.recipe.load.build import in_order
 from flowctl.recipe.load.canvases import called, renamed
 from flowctl.recipe.load.check import check

@@ -18,9 +18,10 @@ from flowctl.model.networks.flow import (
     SourceKind,
     Task,
     Topology,
+    join_text,
+    schedule_text,
 )
 from flowctl.model.networks.locks import Lock
-from flowctl.model.networks.schedule_text import join_text, schedule_text
 from flowctl.text.formatting import NOTHING, age, clock_time, duration, plain, size
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ from datetime import datetime
 from functools import partial
 from typing import Any
 
-from flowctl.model.networks.schedule_text import schedule_text
+from flowctl.model.networks.flow import schedule_text
 from flowctl.render.basics.table import Field, attributes, build, short
 from flowctl.text.formatting import age, clock_time
 

@@ -7,9 +7,8 @@ from datetime import datetime
 
 from flowctl.errors import NotFound
 from flowctl.model.calls.joining import Gathering, Slot, WaitingValues, needs
-from flowctl.model.networks.flow import Plug, Socket
+from flowctl.model.networks.flow import Plug, Socket, join_text
 from flowctl.model.networks.naming import nearest
-from flowctl.model.networks.schedule_text import join_text
 from flowctl.model.summaries import JoinRow
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets

@@ -9,9 +9,8 @@ from functools import cached_property
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.graph.live import PlugLive
 from flowctl.model.cluster.fleet import Agent, Worker
-from flowctl.model.networks.flow import Plug, PlugKind, Processor, Socket, Topology
+from flowctl.model.networks.flow import Plug, PlugKind, Processor, Socket, Topology, schedule_text
 from flowctl.model.networks.naming import target_place
-from flowctl.model.networks.schedule_text import schedule_text
 from flowctl.model.summaries import TreeItem
 from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control

@@ -12,8 +12,7 @@ from msgspec.structs import replace
 
 from flowctl.errors import Refused
 from flowctl.model.networks.embedding import owner
-from flowctl.model.networks.flow import ProcessorSpec
-from flowctl.model.networks.original import Original
+from flowctl.model.networks.flow import Original, ProcessorSpec
 from flowctl.recipe.load.new_names import renamed_socket
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import bump_revision, exactly, record, select, update, write_stamp

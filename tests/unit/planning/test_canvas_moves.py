@@ -8,11 +8,9 @@ from collections.abc import Iterable
 import pytest
 
 from flowctl.model.calls.canvas import BOUND, Node, Path, Step, path_text
-from flowctl.model.calls.messages import Failure
 from flowctl.planning.canvas import (
     Arrive,
     Break,
-    Close,
     End,
     Move,
     Open,
@@ -157,8 +155,3 @@ def test_a_place_in_words() -> None:
 def test_a_step_has_nothing_below_it() -> None:
     with pytest.raises(IndexError):
         at(pipeline(step()), (0, 0))
-
-
-def test_moves_are_values() -> None:
-    assert Close((1,)) == Close((1,)) != Close((2,))
-    assert Failure(type="x", message="y") == Failure(type="x", message="y")

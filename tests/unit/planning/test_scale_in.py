@@ -2,8 +2,7 @@ import pytest
 from msgspec.structs import replace
 
 from flowctl.model.states import AgentStatus, Desired
-from flowctl.planning.placement import plan
-from flowctl.planning.scale_in import shrink
+from flowctl.planning.placement import plan, shrink
 from tests.fleets import agent, deployment, fleet, processor, worker
 
 

@@ -4,9 +4,8 @@ import pytest
 from pika import BasicProperties
 
 from flowctl.broker.properties import MAX_BODY
-from flowctl.broker.rabbit.batch import Batch
 from flowctl.broker.rabbit.broker import RabbitBroker
-from flowctl.broker.rabbit.publish import PendingMessage, encode_messages
+from flowctl.broker.rabbit.publish import Batch, PendingMessage, encode_messages
 from flowctl.errors import BrokerUnavailable, PublishFailed
 from flowctl.model.calls.messages import Outgoing
 from tests.inbox import message, outgoing

@@ -1,0 +1,45 @@
+"""Folders of the source: their size, their docstrings, and the contracts that order them."""
+
+import ast
+import tomllib
+from pathlib import Path
+
+ROOT = Path(__file__).parents[2]
+PACKAGES = sorted(
+    file.parent
+    for top in ("flowctl", "agentd", "schedulerd")
+    for file in (ROOT / top).rglob("__init__.py")
+)
+ONE_MODULE_FOR_EACH_COMMAND = "flowctl.cli.commands"
+
+
+def name(folder: Path) -> str:
+    return ".".join(folder.relative_to(ROOT).parts)
+
+
+def test_a_folder_has_at_most_30_modules() -> None:
+    sizes = {name(folder): len(list(folder.glob("*.py"))) - 1 for folder in PACKAGES}
+    assert {folder for folder, size in sizes.items() if size > 30} == {ONE_MODULE_FOR_EACH_COMMAND}
+
+
+def test_every_folder_has_a_docstring() -> None:
+    modules = {name(folder): ast.parse((folder / "__init__.py").read_text()) for folder in PACKAGES}
+    assert [folder for folder, module in modules.items() if not ast.get_docstring(module)] == []
+
+
+def test_every_folder_has_a_place_in_an_import_contract() -> None:
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())
+    ordered = {
+        f"{container}.{module.strip()}"
+        for contract in project["tool"]["importlinter"]["contracts"]
+        for container in contract.get("containers", ())
+        for layer in contract["layers"]
+        for module in layer.split("|")
+    }
+    assert [name(f) for f in PACKAGES if f.parent != ROOT and name(f) not in ordered] == []
+
+
+def test_the_architecture_page_lists_every_folder() -> None:
+    page = (ROOT / "docs" / "architecture.md").read_text()
+    tree = page.partition("## Folders")[2].partition("\n## ")[0]
+    assert [name(folder) for folder in PACKAGES if f"{folder.name}/" not in tree] == []
