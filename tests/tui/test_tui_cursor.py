@@ -5,7 +5,7 @@ import pytest
 from flowctl.model.states import AgentStatus
 from flowctl.tui.core.textview import TextView
 from flowctl.tui.views.outline import Outline
-from flowctl.tui.views.pulse import PulseView
+from flowctl.tui.views.overview import OverviewView
 from tests import shopfloor, stores
 from tests.screen import Home, Screen
 
@@ -20,7 +20,7 @@ def busy(home: Home) -> Home:
 async def outline(screen: Screen) -> Outline:
     """Return the widget of the pulse once it shows something."""
     view = screen.main_screen.view
-    assert isinstance(view, PulseView)
+    assert isinstance(view, OverviewView)
     await screen.until(lambda: view.outline.item, "a line under the cursor")
     return view.outline
 

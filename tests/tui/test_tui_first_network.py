@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from flowctl.tui.views.pulse import PulseView
+from flowctl.tui.views.overview import OverviewView
 from tests.screen import Screen, home
 
 
@@ -13,7 +13,7 @@ def test_the_overview_leads_to_the_graph(tmp_path: Path) -> None:
         await screen.press("1")
         await screen.until_says("to build one in the graph")
         view = screen.main_screen.view
-        assert isinstance(view, PulseView)
+        assert isinstance(view, OverviewView)
         for _ in range(20):
             if view.outline.item and view.outline.item.view == "graph":
                 break

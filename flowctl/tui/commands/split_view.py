@@ -66,7 +66,7 @@ class SplitView(Widget, inherit_bindings=False):
             return
         if "pick" not in self.main_screen.view.scopes:
             self.main_screen.show_message(
-                "the split view works only in lists, graphs and the pulse", Tone.WARN
+                "the split view works only in lists, graphs and the overview", Tone.WARN
             )
             return
         turn, close = (

@@ -10,7 +10,6 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import groupby
 
-from flowctl.graph.bottleneck import fills_in
 from flowctl.graph.build import Edge
 from flowctl.graph.cursor import Item, runs
 from flowctl.graph.frames import Frame
@@ -237,7 +236,7 @@ def label_tone(numbers: PlugLive | None) -> Tone:
     """Return the color of a queue."""
     if numbers is None or not numbers.depth:
         return Tone.DIM
-    full = fills_in(numbers)
+    full = numbers.fills_in
     if full is not None and full < SOON:
         return Tone.BAD
     return Tone.WARN if numbers.trend is Trend.GROWING else Tone.NOTE

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from flowctl.graph.bottleneck import Limit, drains_in, fills_in
+from flowctl.graph.bottleneck import Limit
 from flowctl.graph.build import Graph
 from flowctl.graph.cursor import Item
 from flowctl.graph.labels import amount, rate, span
@@ -72,7 +72,7 @@ def plug_text(numbers: PlugLive | None) -> str:
     waits = "?" if numbers.depth is None else f"{numbers.depth:,}"
     parts = [f"{waits} waiting{_WAYS[numbers.trend]}"]
     parts.append(f"in {rate(numbers.in_rate)}/s out {rate(numbers.out_rate)}/s")
-    full, empty = fills_in(numbers), drains_in(numbers)
+    full, empty = numbers.fills_in, numbers.drains_in
     if full is not None:
         parts.append(f"full in {span(full)}")
     elif empty:
@@ -86,9 +86,10 @@ def processor_text(numbers: ProcessorLive | None) -> str:
 
 
 def _processor(numbers: ProcessorLive) -> Iterator[str]:
-    if numbers.status:
-        yield numbers.status
-    yield f"concurrency {numbers.concurrency}"
+    if numbers.finding:
+        yield printable(numbers.finding)
+    else:
+        yield from filter(None, (numbers.status, f"concurrency {numbers.concurrency}"))
     if numbers.utilisation is not None:
         yield f"{100 * numbers.utilisation:.0f}% busy"
     if numbers.failures:

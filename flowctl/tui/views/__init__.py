@@ -14,10 +14,10 @@ from flowctl.tui.views.graph import Graph
 from flowctl.tui.views.hosts import Hosts
 from flowctl.tui.views.lists import LISTED
 from flowctl.tui.views.logs import Logs
+from flowctl.tui.views.overview import OverviewView
 from flowctl.tui.views.past import Past
 from flowctl.tui.views.path import Path
 from flowctl.tui.views.processors import Processors
-from flowctl.tui.views.pulse import PulseView
 from flowctl.tui.views.queued import Messages, MessageView
 from flowctl.tui.views.queues import Queues
 from flowctl.tui.views.runs import Runs, Trace
@@ -28,7 +28,7 @@ from flowctl.tui.views.versions import Versions
 from flowctl.tui.views.workers import Workers
 
 VIEWS: tuple[type[View], ...] = (
-    PulseView,
+    OverviewView,
     Networks,
     Graph,
     Queues,

@@ -12,7 +12,7 @@ from flowctl.render.basics.listing import board
 from flowctl.render.basics.tones import Tone
 from flowctl.render.cluster.clusters import Cluster, clusters
 from flowctl.services.access import contexts
-from flowctl.services.monitoring import pulse
+from flowctl.services.monitoring import overview
 from flowctl.tui.core.background_reads import Link, PeriodicReader, Reading, ThreadPool
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.view_history import ViewPlace
@@ -63,7 +63,7 @@ class Clusters(ListView):
             return
         self._offices.append(threads)
         self._feeds.append(
-            PeriodicReader(threads, pulse.take, 2.0, partial(self._deliver_of, name))
+            PeriodicReader(threads, overview.read, 2.0, partial(self._deliver_of, name))
         )
 
     def _deliver_of(self, name: str, reading: Reading) -> None:

@@ -8,7 +8,7 @@ from textual import events
 
 from flowctl.render.basics.lines import Line
 from flowctl.render.basics.listing import follow
-from flowctl.render.cluster.pulse import Item
+from flowctl.render.cluster.overview import Item
 from flowctl.tui.commands.navigation_actions import LIMITED, moves
 from flowctl.tui.core.actions import Action, Group
 from flowctl.tui.widgets.canvas import Scrollable
