@@ -25,10 +25,11 @@ from flowctl.api.metrics import Metrics
 from flowctl.api.problems import problem, response_of
 from flowctl.api.reading import Reading
 from flowctl.api.streams import Streams
-from flowctl.cli.frame.exit_codes import DENIED, TIMEOUT
 from flowctl.client.session import ClientSession
 from flowctl.clock import within
 from flowctl.errors import FlowError
+from flowctl.exit_codes import DENIED, TIMEOUT
+from flowctl.services.control import check_servers
 from flowctl.services.networks import sockets
 
 _log = logging.getLogger(__name__)
@@ -134,8 +135,7 @@ class Health:
 
     def _look(self) -> None:
         with within(_HEALTH_PATIENCE):
-            self._session.control.store.revision()
-            self._session.control.broker.check()
+            check_servers(self._session.control)
 
 
 class _Guard:

@@ -7,7 +7,7 @@ from http import HTTPStatus
 from msgspec import json
 from starlette.responses import Response
 
-from flowctl.cli.frame import exit_codes
+from flowctl import exit_codes
 from flowctl.errors import (
     CallFailed,
     FlowError,

@@ -11,7 +11,6 @@ from starlette.responses import Response
 
 from flowctl.api.access import call_id_of, check, token_of
 from flowctl.api.documents import json_response
-from flowctl.cli.frame.parameters import moment
 from flowctl.client.session import ClientSession
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.calls.call_queries import CallFilter
@@ -19,6 +18,7 @@ from flowctl.model.cluster.access import Right, Token
 from flowctl.model.states import CallStatus
 from flowctl.presenters import kinds
 from flowctl.presenters.selection import Selection
+from flowctl.recipe.syntax.times import moment
 from flowctl.render.basics.kinds import kind_of
 from flowctl.render.basics.table import VERSION, Document, builtin, listing, single
 from flowctl.render.calls.call_tables import messages

@@ -6,18 +6,16 @@ Annotations are not postponed here: typer would evaluate their text four times a
 import os
 import sys
 from collections.abc import Sequence
-from typing import Annotated, NoReturn
+from typing import Annotated, Any, NoReturn
 
 import typer
-from typer._click.core import Command
-from typer._click.exceptions import ClickException, NoArgsIsHelpError
 
-from flowctl.cli.frame import exit_codes
+from flowctl import exit_codes
 from flowctl.cli.frame.flags import Color, Flags, OutputFormat, asked_for_help, hoist
 from flowctl.cli.frame.lazy import CommandPlace, LazyGroup
 from flowctl.cli.frame.report import report_crash, report_error, report_usage
 from flowctl.cli.frame.session import Session
-from flowctl.cli.frame.streams import is_unwritable, mute, open_all, tell
+from flowctl.cli.frame.streams import is_unwritable, mute, open_all
 from flowctl.errors import FlowError
 
 RECIPES = "Recipes"
@@ -395,7 +393,7 @@ def run(line: Sequence[str] | None = None) -> NoReturn:
     sys.exit(_leave(_guarded(command, words)))
 
 
-def _guarded(command: Command, words: list[str]) -> int:
+def _guarded(command: Any, words: list[str]) -> int:
     try:
         with command.make_context("flowctl", hoist(words)) as ctx:
             command.invoke(ctx)
@@ -423,10 +421,7 @@ def _told(error: Exception, words: list[str]) -> int:
             code = report_error(FlowError(f"cannot write to stdout: {error.strerror}"), words)
         case FlowError():
             code = report_error(error, words)
-        case NoArgsIsHelpError():
-            code = exit_codes.USAGE
-            tell(f"{error.format_message()}\n")
-        case ClickException():
+        case typer.TyperException():
             code = report_usage(error, words)
         case _:
             code = report_crash(error, words)

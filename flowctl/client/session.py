@@ -11,7 +11,7 @@ from flowctl.forking import Lock, ProcessBound
 from flowctl.model.networks.flow import Socket
 from flowctl.services.calls import calls
 from flowctl.services.calls.replies import Requester
-from flowctl.services.control import Control, open_control
+from flowctl.services.control import Control, current_revision, open_control
 from flowctl.services.maintenance import database
 from flowctl.services.networks import sockets
 
@@ -79,7 +79,7 @@ class ClientSession(ProcessBound):
         if known is not None and now < known.until:
             return known.socket
         # Read before the socket, so that a change in between is noticed the next time.
-        revision = control.store.revision()
+        revision = current_revision(control)
         # Workers report the function of a socket without a new revision.
         if known is not None and known.revision == revision and known.socket.task:
             found = known.socket

@@ -43,7 +43,7 @@ def _processor(control: Control, name: str) -> Sheet:
     now = control.clock.now()
     found = locks.with_locks(control, [processors.find(control, name)])[0]
     (found,) = with_totals([found], processors.with_copies(control, found))
-    own = control.store.flows.sockets(found.network, found.name)
+    own = sockets.listed(control, found.network, found.name)
     claims = fleet.deployments(control, found.network, found.name)
     servers = fleet.workers(control, found.network, found.name)
     which = events.EventQuery(kind="processor", object=found.name, network=found.network)
@@ -58,9 +58,8 @@ def _processor(control: Control, name: str) -> Sheet:
 
 
 def _sockets(control: Control, which: Selection) -> Table:
-    found = sockets.listed(control, which.network)
-    wanted = [item for item in found if which.processor in ("", item.processor)]
-    return flow_views.sockets(wanted, control.clock.now())
+    found = sockets.listed(control, which.network, which.processor)
+    return flow_views.sockets(found, control.clock.now())
 
 
 def _socket(control: Control, name: str) -> Sheet:
@@ -68,7 +67,7 @@ def _socket(control: Control, name: str) -> Sheet:
     from flowctl.services.calls import joins
 
     found = sockets.find(control, name)
-    all_plugs = control.store.flows.plugs(found.network)
+    all_plugs = plugs.listed(control, found.network)
     now = control.clock.now()
     waiting = join_views.joins(joins.of_socket(control, found), now)
     moving = _levels(control, found.network, found.queue, dead_queue(found.queue))

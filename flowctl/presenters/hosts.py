@@ -28,20 +28,17 @@ def _agents(control: Control, _which: Selection) -> Table:
 
 def _agent(control: Control, name: str) -> Sheet:
     found = fleet.agent(control, name)
-    claims, own = (
-        control.store.fleet.deployments(agent=name),
-        control.store.fleet.workers(agent=name),
-    )
+    claims, own = fleet.assigned_to(control, name)
     unreserved = reserved.unreserved(control, [found])
     return fleet_views.agent_sheet(found, claims, own, control.clock.now(), unreserved)
 
 
 def _schedulers(control: Control, _which: Selection) -> Table:
-    return fleet_views.schedulers(control.store.scheduling.lease(), control.clock.now())
+    return fleet_views.schedulers(fleet.last_lease(control), control.clock.now())
 
 
 def _scheduler(control: Control, name: str) -> Sheet:
-    lease = control.store.scheduling.lease()
+    lease = fleet.last_lease(control)
     if lease is None or lease.holder != name:
         raise NotFound("scheduler", name, near=lease.holder if lease else "")
     now = control.clock.now()
@@ -55,7 +52,7 @@ def _deployments(control: Control, which: Selection) -> Table:
 
 def _deployment(control: Control, name: str) -> Sheet:
     found = fleet.deployment(control, name)
-    own = control.store.fleet.workers(network=found.network, processor=found.processor)
+    own = fleet.workers(control, found.network, found.processor)
     mine = [worker for worker in own if worker.deployment == found.name]
     return fleet_views.deployment_sheet(found, mine, control.clock.now())
 

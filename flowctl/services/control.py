@@ -1,7 +1,8 @@
 """`Control` combines what every service needs: settings, store, broker and clock.
 
 The broker connection is opened at its first use, as many commands only read the state. Interfaces and
-daemons get a `Control` from `open_control`.
+daemons get a `Control` from `open_control`. Interfaces only pass it to services, and never use its store
+or broker: tests/house/test_interfaces.py checks this.
 """
 
 from __future__ import annotations
@@ -211,6 +212,22 @@ def _check_account(account: Account, right: Right, network: str) -> None:
 
 def _place(network: str) -> str:
     return f"in network {network}" if network else "in all networks"
+
+
+def check_servers(control: Control) -> None:
+    """Check that the database and the broker respond, and accept the user."""
+    control.store.revision()
+    control.broker.check()
+
+
+def connect_broker(control: Control) -> None:
+    """Open the connection to the broker now instead of at its first use."""
+    control.broker.blocked()
+
+
+def current_revision(control: Control) -> int:
+    """Return a number that grows with each change of the desired state."""
+    return control.store.revision()
 
 
 def current_user() -> str:

@@ -20,8 +20,8 @@ from pika.exceptions import AMQPError, ChannelClosedByBroker, ProbableAuthentica
 
 from flowctl.broker.base import QueueSpec
 from flowctl.broker.rabbit.management.management import RabbitAccounts
-from flowctl.cli.frame.exit_codes import CONFLICT, DENIED, NOT_FOUND
 from flowctl.config.settings import load
+from flowctl.exit_codes import CONFLICT, DENIED, NOT_FOUND
 from flowctl.model.cluster.access import RIGHTS, Role
 from flowctl.model.ids import new_id
 from flowctl.model.states import AgentStatus, Desired

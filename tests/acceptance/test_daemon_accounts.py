@@ -8,8 +8,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from flowctl.cli.frame.exit_codes import DENIED
 from flowctl.config.settings import load
+from flowctl.exit_codes import DENIED
 from flowctl.services.calls.run_progress import RunProgress
 from tests.api import Api
 from tests.cluster import Cluster, until

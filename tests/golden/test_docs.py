@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from flowctl.cli.app import COMMANDS
-from flowctl.cli.frame.exit_codes import MEANINGS
+from flowctl.exit_codes import MEANINGS
 from flowctl.recipe.load.parse import parse
 
 ROOT = Path(__file__).parents[2]

@@ -48,7 +48,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import network_edits
 from flowctl.services.object_names import the_network
 
-app = command_app(group=True, cls=KindGroup)
+app = command_app(cls=KindGroup)
 
 Type = Annotated[
     ProcessorType, typer.Option("--type", help="See `flowctl explain processors.type`.")

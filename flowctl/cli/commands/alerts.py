@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from flowctl.cli.frame import exit_codes
+from flowctl import exit_codes
 from flowctl.cli.frame.lazy import ListGroup, command_app
 from flowctl.cli.frame.output import emit, say, show_done, show_table
 from flowctl.cli.frame.parameters import Watch

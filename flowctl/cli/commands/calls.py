@@ -8,7 +8,8 @@ from typing import Annotated
 
 import typer
 
-from flowctl.cli.frame import exit_codes, piping, timing
+from flowctl import exit_codes
+from flowctl.cli.frame import piping, timing
 from flowctl.cli.frame.completion import complete_call
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
@@ -24,7 +25,7 @@ from flowctl.cli.frame.output import (
     show_object,
     show_rows,
 )
-from flowctl.cli.frame.parameters import SocketName, Timeout, seconds
+from flowctl.cli.frame.parameters import SocketName, Timeout
 from flowctl.cli.frame.payloads import Form, form_of, read_payloads
 from flowctl.cli.frame.sending import Sender, send_lines
 from flowctl.cli.frame.session import Session, session_of
@@ -35,6 +36,7 @@ from flowctl.model.calls.canvas import Node
 from flowctl.model.calls.messages import Payload
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket
+from flowctl.recipe.syntax.times import seconds
 from flowctl.render.basics.table import builtin
 from flowctl.render.calls.call_tables import body_value
 from flowctl.render.calls.traces import trace_document, trace_text

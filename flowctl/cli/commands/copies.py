@@ -11,15 +11,16 @@ from flowctl.cli.frame.completion import complete_network, complete_processor
 from flowctl.cli.frame.kinds import KindGroup
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import say, show_done
-from flowctl.cli.frame.parameters import Timeout, Wait, seconds
+from flowctl.cli.frame.parameters import Timeout, Wait
 from flowctl.cli.frame.session import Session, session_of
+from flowctl.recipe.syntax.times import seconds
 from flowctl.render.basics.table import builtin
 from flowctl.services.cluster import health
 from flowctl.services.editing import copies
 from flowctl.services.editing.copies import Copied
 from flowctl.text.formatting import first_of
 
-app = command_app(group=True, cls=KindGroup)
+app = command_app(cls=KindGroup)
 
 
 @app.command(

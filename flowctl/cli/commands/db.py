@@ -64,7 +64,7 @@ def check(ctx: typer.Context) -> None:
     session = session_of(ctx)
     with _as_it_is(session) as control:
         said = database.check(control)
-        found, wanted = control.store.schema()
+        found, wanted = database.schema_versions(control)
     _told(session.flags, f"{said}, schema {found}", {"schema": found, "wanted": wanted})
 
 
@@ -173,7 +173,7 @@ def drop(ctx: typer.Context, yes: Yes = False) -> None:
     session.confirm(f"Delete all data of flowctl in {where}?", yes=yes)
     session.confirm("This cannot be undone. Continue?", yes=yes)
     with _as_it_is(session) as control:
-        had_tables = control.store.schema()[0] > 0
+        had_tables = database.schema_versions(control)[0] > 0
         database.drop(control)
     result = "the tables of flowctl were deleted" if had_tables else "flowctl has no tables here"
     _told(session.flags, f"{where}: {result}", {"dropped": where})

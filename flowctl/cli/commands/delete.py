@@ -11,11 +11,12 @@ from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.completion import complete_processor
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import is_for_programs, say, show_deleted, show_done
-from flowctl.cli.frame.parameters import Since, Targets, Yes, moment
+from flowctl.cli.frame.parameters import Since, Targets, Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.cli.frame.streams import tell
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.call_queries import CallFilter
+from flowctl.recipe.syntax.times import moment
 from flowctl.render.basics.kinds import address
 from flowctl.render.networks.changes import plan_text
 from flowctl.services import deletions, operations

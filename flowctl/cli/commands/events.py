@@ -21,11 +21,12 @@ from flowctl.cli.frame.output import (
     show_table,
     show_whole,
 )
-from flowctl.cli.frame.parameters import Since, moment
+from flowctl.cli.frame.parameters import Since
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.model.calls.call_events import Mark, parse_mark
 from flowctl.model.calls.calls import Event
 from flowctl.presenters import kinds
+from flowctl.recipe.syntax.times import moment
 from flowctl.render.basics.kinds import address
 from flowctl.render.basics.table import Document, Table, tables
 from flowctl.render.calls.call_tables import events as events_view

@@ -19,7 +19,6 @@ from flowctl.cli.frame.completion import complete_network, complete_processor
 from flowctl.cli.frame.flags import Flags, colorful
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, emit_json, json_text, say
-from flowctl.cli.frame.parameters import moment as parsed_time
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput, StateUnavailable
 from flowctl.graph.bottleneck import Limit
@@ -31,6 +30,7 @@ from flowctl.graph.picture import Options, draw
 from flowctl.graph.svg import svg
 from flowctl.graph.wrap import GraphSheet, lines, sheets
 from flowctl.model.networks.flow import Topology
+from flowctl.recipe.syntax.times import moment as parsed_time
 from flowctl.render.basics.table import VERSION
 from flowctl.services import object_names
 from flowctl.services.control import Control

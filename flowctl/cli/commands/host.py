@@ -10,8 +10,8 @@ from typing import Annotated
 import typer
 from msgspec.structs import replace
 
+from flowctl import exit_codes
 from flowctl.cli.commands.users import check_new
-from flowctl.cli.frame import exit_codes
 from flowctl.cli.frame.completion import complete_host
 from flowctl.cli.frame.host_progress import HostProgress
 from flowctl.cli.frame.lazy import command_app
@@ -25,7 +25,7 @@ from flowctl.errors import Refused
 from flowctl.model.synonyms import option
 from flowctl.planning.host_install import RequestedOptions, check_labels
 from flowctl.render.cluster.hosts import outcomes, passwords
-from flowctl.services.access import contexts, secret_values
+from flowctl.services.access import accounts, contexts, secret_values
 from flowctl.services.control import Control
 from flowctl.services.hosts import (
     addresses,
@@ -279,7 +279,7 @@ def _settle(ctx: typer.Context, words: list[str], how: dict[str, str], work: _Wo
         host_install.check_shared(session.settings, targets)
         control.may_write()
         host_passwords.check_complete(session.settings)
-        if own := control.store.accounts.current():
+        if own := accounts.current(control):
             raise Refused(
                 f"account {own.name} cannot install hosts: they would get its URLs, which daemons cannot use",
                 remedy="set FLOWCTL_STATE and FLOWCTL_BROKER to the URLs of the owner of the tables; "

@@ -12,8 +12,9 @@ import typer
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, say, show_object
-from flowctl.cli.frame.parameters import Since, moment
+from flowctl.cli.frame.parameters import Since
 from flowctl.cli.frame.session import PATIENCE, session_of
+from flowctl.recipe.syntax.times import moment
 from flowctl.services.control import open_control
 from flowctl.services.maintenance import incident_reports
 from flowctl.services.maintenance.incident_reports import ReportRequest

@@ -10,8 +10,9 @@ from flowctl.cli.commands.recipe import carry_out, confirm, show_plans
 from flowctl.cli.frame.completion import complete_processor
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import say, show_done, show_sheet, show_table
-from flowctl.cli.frame.parameters import Timeout, Wait, Yes, seconds
+from flowctl.cli.frame.parameters import Timeout, Wait, Yes
 from flowctl.cli.frame.session import Session, session_of
+from flowctl.recipe.syntax.times import seconds
 from flowctl.render.networks import library as view
 from flowctl.services.editing import library
 from flowctl.services.networks import recipes

@@ -17,12 +17,13 @@ from flowctl.cli.frame.batch import existing, for_each
 from flowctl.cli.frame.completion import complete_processor, complete_worker
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import say, show_done
-from flowctl.cli.frame.parameters import Interrupt, Processors, Timeout, Wait, Yes, seconds
+from flowctl.cli.frame.parameters import Interrupt, Processors, Timeout, Wait, Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.cluster.fleet import Worker
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import Desired
+from flowctl.recipe.syntax.times import seconds
 from flowctl.render.basics.kinds import address, is_kind, kind_of
 from flowctl.render.basics.table import builtin
 from flowctl.services import operations

@@ -14,10 +14,11 @@ from flowctl.cli.frame.completion import complete_processor
 from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, emit_csv, say, show_lines, show_object
-from flowctl.cli.frame.parameters import Since, Until, moment
+from flowctl.cli.frame.parameters import Since, Until
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput
 from flowctl.portable import tables
+from flowctl.recipe.syntax.times import moment
 from flowctl.render.basics.context_lines import ContextFilter
 from flowctl.render.basics.table import builtin
 from flowctl.services.control import Control

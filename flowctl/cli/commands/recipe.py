@@ -9,16 +9,17 @@ from typing import Annotated
 
 import typer
 
-from flowctl.cli.frame import exit_codes
+from flowctl import exit_codes
 from flowctl.cli.frame.completion import complete_network
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, save, say, show_document, show_object
-from flowctl.cli.frame.parameters import Timeout, Wait, Yes, seconds
+from flowctl.cli.frame.parameters import Timeout, Wait, Yes
 from flowctl.cli.frame.session import Session, read_stdin, session_of
 from flowctl.cli.frame.streams import tell
 from flowctl.clock import within
 from flowctl.errors import InvalidInput
+from flowctl.recipe.syntax.times import seconds
 from flowctl.render.networks.changes import diff_text, plan_document, plan_text
 from flowctl.services.cluster import health
 from flowctl.services.control import Control

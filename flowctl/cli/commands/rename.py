@@ -11,13 +11,14 @@ from flowctl.cli.frame.completion import complete_network, complete_processor
 from flowctl.cli.frame.kinds import KindGroup
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import say, show_done
-from flowctl.cli.frame.parameters import Timeout, Wait, seconds
+from flowctl.cli.frame.parameters import Timeout, Wait
 from flowctl.cli.frame.session import session_of
+from flowctl.recipe.syntax.times import seconds
 from flowctl.services.access import accounts
 from flowctl.services.cluster import health
 from flowctl.services.networks import renaming
 
-app = command_app(group=True, cls=KindGroup)
+app = command_app(cls=KindGroup)
 
 NewName = Annotated[str, typer.Argument(metavar="NEW", help="New name.")]
 

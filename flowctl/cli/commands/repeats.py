@@ -26,7 +26,7 @@ from flowctl.cli.frame.output import (
     show_table,
     show_whole,
 )
-from flowctl.cli.frame.parameters import Since, Yes, moment
+from flowctl.cli.frame.parameters import Since, Yes
 from flowctl.cli.frame.session import Session, read_stdin, session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.call_queries import CallFilter
@@ -35,6 +35,7 @@ from flowctl.model.calls.messages import Payload
 from flowctl.model.networks.naming import socket_queue
 from flowctl.presenters import empty_listing, kinds
 from flowctl.presenters.selection import Selection
+from flowctl.recipe.syntax.times import moment
 from flowctl.render.basics.table import tables
 from flowctl.render.calls.call_tables import errors as errors_view
 from flowctl.services.calls import calls, replays

@@ -10,10 +10,11 @@ from msgspec.structs import replace
 
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import say, show_table
-from flowctl.cli.frame.parameters import Yes, seconds
+from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import Denied, InvalidInput, Refused
 from flowctl.model.cluster.retention import AGES, OF_NETWORKS, Age, Collected
+from flowctl.recipe.syntax.times import seconds
 from flowctl.render.cluster.retention import collected
 from flowctl.services.control import Control
 from flowctl.services.maintenance import unused_images

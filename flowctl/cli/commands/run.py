@@ -10,18 +10,19 @@ from typing import Annotated, Any
 
 import typer
 
-from flowctl.cli.frame import exit_codes
+from flowctl import exit_codes
 from flowctl.cli.frame.completion import complete_call
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, emit_json, json_line, say, show_object, show_rows
-from flowctl.cli.frame.parameters import Timeout, seconds
+from flowctl.cli.frame.parameters import Timeout
 from flowctl.cli.frame.progress import Progressing
 from flowctl.cli.frame.session import Session, read_stdin, session_of
 from flowctl.clock import within
 from flowctl.errors import InvalidInput
 from flowctl.model.local_run import Ending, SocketInputs
 from flowctl.model.synonyms import option
+from flowctl.recipe.syntax.times import seconds
 from flowctl.render.basics.results import result_text
 from flowctl.render.basics.table import builtin
 from flowctl.render.calls.call_tables import body_value, failure_text

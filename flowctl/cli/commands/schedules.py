@@ -12,10 +12,11 @@ from flowctl.cli.frame.completion import complete_socket
 from flowctl.cli.frame.flags import Flags
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import show_done
-from flowctl.cli.frame.parameters import NoPrompt, seconds
+from flowctl.cli.frame.parameters import NoPrompt
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.schedule import Catchup, Overlap, Schedule
+from flowctl.recipe.syntax.times import seconds
 from flowctl.services.calls import backfills, schedules
 from flowctl.services.networks import sockets
 

@@ -10,10 +10,10 @@ import typer
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.listening import BehindProxy, Certificate, Key, is_unencrypted
 from flowctl.cli.frame.output import say
-from flowctl.cli.frame.parameters import seconds
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput, Misconfigured
 from flowctl.process import log
+from flowctl.recipe.syntax.times import seconds
 from flowctl.recipe.syntax.units import parse_size
 from flowctl.services.access import accounts
 

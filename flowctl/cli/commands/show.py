@@ -20,7 +20,7 @@ from flowctl.cli.frame.output import (
     show_table,
     show_whole,
 )
-from flowctl.cli.frame.parameters import Since, Targets, Watch, moment
+from flowctl.cli.frame.parameters import Since, Targets, Watch
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.cli.frame.watch import watch
 from flowctl.config import toml_source
@@ -30,6 +30,7 @@ from flowctl.model.networks.naming import nearest
 from flowctl.model.states import ACTIVE, CallStatus
 from flowctl.presenters import kinds
 from flowctl.presenters.selection import Selection
+from flowctl.recipe.syntax.times import moment
 from flowctl.render.basics.columns import ordered, picked
 from flowctl.render.basics.kinds import address, plural_of
 from flowctl.render.basics.layouts import FILE as LAYOUTS

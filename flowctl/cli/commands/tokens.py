@@ -11,9 +11,10 @@ from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, say, show_document, show_done, show_table
-from flowctl.cli.frame.parameters import NoPrompt, seconds
+from flowctl.cli.frame.parameters import NoPrompt
 from flowctl.cli.frame.session import session_of
 from flowctl.model.cluster.access import Role
+from flowctl.recipe.syntax.times import seconds
 from flowctl.render.basics.table import VERSION, builtin
 from flowctl.render.cluster.access import tokens as tokens_view
 from flowctl.services.access import tokens
@@ -75,7 +76,7 @@ def ls(ctx: typer.Context) -> None:
     """List the tokens."""
     session = session_of(ctx)
     with session.control() as control:
-        show_table(tokens_view(control.store.tokens.listed(), control.clock.now()), session.flags)
+        show_table(tokens_view(tokens.listed(control), control.clock.now()), session.flags)
 
 
 @app.command(

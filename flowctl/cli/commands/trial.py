@@ -8,15 +8,15 @@ from typing import Annotated
 
 import typer
 
+from flowctl import exit_codes
 from flowctl.cli.commands.run import Inputs, RecipePlace, Recorded, given_inputs, one_recipe
-from flowctl.cli.frame import exit_codes
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, emit_json, json_line, say, show_object, show_rows
-from flowctl.cli.frame.parameters import seconds
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import FlowError, TimedOut
 from flowctl.model.local_run import Trial
+from flowctl.recipe.syntax.times import seconds
 from flowctl.render.calls.call_tables import record_document
 from flowctl.render.calls.trials import call_tree, failures
 from flowctl.services.local import trials

@@ -142,9 +142,11 @@ def _remote_token(control: Control) -> Token | None:
     Raises:
         Denied: there is neither, so the cockpit would have the rights of the server.
     """
+    from flowctl.services.access import accounts  # a local cockpit does not need it
+
     # No program that is started later needs the token.
     secret = os.environ.pop("FLOWCTL_TOKEN", "")
-    return None if not secret and control.store.accounts.current() else check(control, secret)
+    return None if not secret and accounts.current(control) else check(control, secret)
 
 
 def _open_report(session: Session, file: Path, options: dict[str, Any], *, mouse: bool) -> None:
@@ -234,9 +236,7 @@ def _serve(session: Session, words: list[str], port: int) -> None:
 
 def _serve_all(session: Session, words: list[str], place: tuple[str, int, str, str, bool]) -> None:
     """Serve cockpits to all users with an API token."""
-    from flowctl.services.access import (
-        accounts,  # here, because the cockpit itself does not need it
-    )
+    from flowctl.services.access import accounts
 
     with _web_extra():
         from flowctl.tui.web.web import Options, serve_all

@@ -38,7 +38,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import network_edits, plugs, sockets, tasks
 from flowctl.services.networks.recipes import Plan
 
-app = command_app(group=True, cls=KindGroup)
+app = command_app(cls=KindGroup)
 
 Maybe = str | None
 Processor = Annotated[

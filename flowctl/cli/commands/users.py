@@ -107,7 +107,7 @@ def ls(ctx: typer.Context) -> None:
     """List the accounts."""
     session = session_of(ctx)
     with session.control() as control:
-        found = control.store.accounts.listed()
+        found = accounts.listed(control)
         show_table(views.accounts(found, control.clock.now()), session.flags)
 
 
@@ -209,7 +209,7 @@ def whoami(ctx: typer.Context) -> None:
     """Show your account with its role, networks and rights, and the context in use."""
     session = session_of(ctx)
     with session.control() as control:
-        own = control.store.accounts.current()
+        own = accounts.current(control)
         settings = control.settings
         show_sheet(views.identity(own, settings.context, redact(settings.state)), session.flags)
 

@@ -15,9 +15,10 @@ from flowctl.cli.commands.recipe import Comment, carry_out, confirm, show_plans
 from flowctl.cli.frame.completion import complete_network, complete_version
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import is_whole, show_pages, show_table
-from flowctl.cli.frame.parameters import Timeout, Wait, Yes, seconds
+from flowctl.cli.frame.parameters import Timeout, Wait, Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import InvalidInput
+from flowctl.recipe.syntax.times import seconds
 from flowctl.render.basics.table import tables
 from flowctl.render.networks import versions as view
 from flowctl.services.networks import recipes

@@ -11,12 +11,13 @@ import typer
 
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import say, show_done
-from flowctl.cli.frame.parameters import Targets, Timeout, seconds
+from flowctl.cli.frame.parameters import Targets, Timeout
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.ids import is_id
 from flowctl.model.states import TERMINAL
 from flowctl.presenters import kinds
+from flowctl.recipe.syntax.times import seconds
 from flowctl.render.basics.kinds import address
 from flowctl.services import waiting
 from flowctl.services.calls import calls, queued
@@ -24,6 +25,7 @@ from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.calls.stalled_calls import StallWatch
 from flowctl.services.cluster import health, processors
 from flowctl.services.control import Control
+from flowctl.services.networks import networks
 from flowctl.services.queues import queue_contents, queues
 from flowctl.text.formatting import plural
 
@@ -102,7 +104,7 @@ def _ready(control: Control, kind: str, name: str) -> waiting.ConditionState:
         state = health.check_processors(control, [(found.network, found.name)])
         return health.reached(control, found.network, found.name) if state.done else state
     if kind == "network":
-        control.store.flows.network(name)
+        networks.find(control, name)
         state = health.check_network(control, name)
         return waiting.ConditionState(True, f"network {name} is ready") if state.done else state
     if kind == "call":

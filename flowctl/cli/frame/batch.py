@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import typer
 
-from flowctl.cli.frame import exit_codes
+from flowctl import exit_codes
 from flowctl.cli.frame.streams import tell
 from flowctl.errors import FlowError, NotFound, Unavailable
 

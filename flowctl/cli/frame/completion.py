@@ -10,9 +10,9 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Annotated
 
 import typer
-from typer._click.globals import get_current_context
 
 from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.typer_internals import completion_script
 from flowctl.errors import FlowError, InvalidInput
 from flowctl.render.basics.kinds import KINDS, is_kind, kind_of, plural_of
 
@@ -29,14 +29,9 @@ def completion(
     shell: Annotated[str, typer.Argument(metavar="[SHELL]", help="bash, zsh or fish.")] = "bash",
 ) -> None:
     """Print the completion script of a shell; append it to the startup file, such as ~/.bashrc."""
-    from typer._completion_shared import get_completion_script
-
     if shell not in SHELLS:
         raise InvalidInput(f'unsupported shell "{shell}"', remedy="use one of " + ", ".join(SHELLS))
-    script = get_completion_script(
-        prog_name="flowctl", complete_var="_FLOWCTL_COMPLETE", shell=shell
-    )
-    sys.stdout.write(script + "\n")
+    sys.stdout.write(completion_script("flowctl", "_FLOWCTL_COMPLETE", shell) + "\n")
 
 
 def complete_address(ctx: typer.Context, incomplete: str) -> list[str]:
@@ -46,16 +41,16 @@ def complete_address(ctx: typer.Context, incomplete: str) -> list[str]:
     ]
     head, slash, rest = incomplete.partition("/")
     if slash and is_kind(head):
-        return [f"{head}/{name}" for name in _names(kind_of(head)) if name.startswith(rest)]
+        return [f"{head}/{name}" for name in _names(ctx, kind_of(head)) if name.startswith(rest)]
     if words and is_kind(words[0]):
-        return [name for name in _names(kind_of(words[0])) if name.startswith(incomplete)]
+        return [name for name in _names(ctx, kind_of(words[0])) if name.startswith(incomplete)]
     kinds = [word for kind in KINDS for word in (kind, plural_of(kind))]
     return [word for word in kinds if word.startswith(incomplete)]
 
 
-def _completer(kind: str) -> Callable[[str], list[str]]:
-    def complete(incomplete: str) -> list[str]:
-        return [name for name in _names(kind) if name.startswith(incomplete)]
+def _completer(kind: str) -> Callable[[typer.Context, str], list[str]]:
+    def complete(ctx: typer.Context, incomplete: str) -> list[str]:
+        return [name for name in _names(ctx, kind) if name.startswith(incomplete)]
 
     return complete
 
@@ -81,14 +76,14 @@ def complete_context(incomplete: str) -> list[str]:
         return []
 
 
-def complete_host(incomplete: str) -> list[str]:
+def complete_host(ctx: typer.Context, incomplete: str) -> list[str]:
     """Complete the name of a host with a flowctl installation, or of a group of hosts."""
     from flowctl.config.settings import load
     from flowctl.services.hosts.addresses import known
     from flowctl.services.hosts.host_groups import declared
 
     try:
-        settings = load(overrides=_meant())
+        settings = load(overrides=_selection(ctx))
         names = [address.name for address in known(settings)]
         names += [f"@{group}" for group in declared(settings)]
     except FlowError:
@@ -96,31 +91,32 @@ def complete_host(incomplete: str) -> list[str]:
     return [name for name in names if name.startswith(incomplete)]
 
 
-def complete_account(incomplete: str) -> list[str]:
+def complete_account(ctx: typer.Context, incomplete: str) -> list[str]:
     """Complete the name of an account."""
-    found = _read(lambda control: [account.name for account in control.store.accounts.listed()])
+    from flowctl.services.access import accounts
+
+    found = _read(ctx, lambda control: [account.name for account in accounts.listed(control)])
     return [name for name in found if name.startswith(incomplete)]
 
 
-def _names(kind: str) -> list[str]:
+def _names(ctx: typer.Context, kind: str) -> list[str]:
     from flowctl.presenters.kinds import names
 
-    return _read(lambda control: names(control, kind))
+    return _read(ctx, lambda control: names(control, kind))
 
 
-def _read(names: Callable[[Control], list[str]]) -> list[str]:
+def _read(ctx: typer.Context, names: Callable[[Control], list[str]]) -> list[str]:
     from flowctl.config.settings import load
     from flowctl.services.control import open_control
 
     try:
-        with open_control(load(overrides=_meant()), patience=1.0) as control:
+        with open_control(load(overrides=_selection(ctx)), patience=1.0) as control:
             return names(control)
     except FlowError:
         return []
 
 
-def _meant() -> dict[str, str]:
+def _selection(ctx: typer.Context) -> dict[str, str]:
     """Return the context and network given on the command line."""
-    context = get_current_context(silent=True)
-    said = context.find_root().params if context else {}
-    return {name: said.get(name) or "" for name in ("context", "network")}
+    options = ctx.find_root().params
+    return {name: options.get(name) or "" for name in ("context", "network")}

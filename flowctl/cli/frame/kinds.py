@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from typer.core import TyperGroup
-
+from flowctl.cli.frame.lazy import HelpGroup
 from flowctl.render.basics.kinds import is_kind, kind_of
 
 
-class KindGroup(TyperGroup):
+class KindGroup(HelpGroup):
     """`VERB KIND NAME` and `VERB KIND/NAME`, singular, plural or short."""
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:

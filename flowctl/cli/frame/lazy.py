@@ -10,7 +10,11 @@ from importlib import import_module
 from typing import Any, NamedTuple
 
 import typer
-from typer.core import TyperArgument, TyperCommand, TyperGroup, TyperOption
+from typer.core import TyperCommand, TyperGroup
+
+from flowctl import exit_codes
+from flowctl.cli.frame.streams import tell
+from flowctl.cli.frame.typer_internals import type_label
 
 _NUMBERS = frozenset({"<int>", "<int range>"})
 _TEXTS = frozenset({"<str>", "<list[str]>"})
@@ -128,15 +132,24 @@ def _placeholder(option: Any, ctx: typer.Context) -> str | None:
     """Return the placeholder of an option's value in help; None to use that of its type."""
     if option.is_flag:
         return None
-    # Typer 0.29 renamed the method that describes a type.
-    describe = getattr(option, "display_type", None) or option.make_metavar
-    label = describe(ctx)
+    label = type_label(option, ctx)
     if label in _NUMBERS:
         return "N"
     if label not in _TEXTS:
         return None
     word: str = max(option.opts, key=len).lstrip("-")
     return _PLACEHOLDERS.get(word, word.upper())
+
+
+class HelpGroup(TyperGroup):
+    """A group that prints its help, as an error, if no command is given."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        """Parse the words after the name of the group."""
+        if not args and not ctx.resilient_parsing:
+            tell(f"{ctx.get_help()}\n")
+            raise typer.Exit(exit_codes.USAGE)
+        return super().parse_args(ctx, args)
 
 
 class ListGroup(TyperGroup):
@@ -155,34 +168,8 @@ def command_app(*, group: bool = False, cls: type[TyperGroup] | None = None) -> 
     The `epilog` of each command holds its examples, one command line per line.
     """
     return typer.Typer(
-        cls=cls,
+        cls=HelpGroup if group else cls,
         rich_markup_mode=None,
         pretty_exceptions_enable=False,
         add_completion=False,
-        no_args_is_help=group,
     )
-
-
-def _skip_needless_conversion(kind: Any) -> None:
-    """Skip the conversion of values that already have the right type.
-
-    Typer 0.29 and newer import pydantic for it, which takes half of the time of a short command.
-    """
-    convert = kind.process_value
-
-    def process_value(self: Any, ctx: typer.Context, value: Any) -> Any:
-        expected = self.type_descriptor.annotation
-        if value is None and not self.required:
-            value = () if self.multiple or self.nargs == -1 else None
-        elif expected == list[str] and value:
-            value = list(value)
-        elif type(value) is not expected:
-            return convert(self, ctx, value)
-        return self.callback(ctx, self, value) if self.callback else value
-
-    kind.process_value = process_value
-
-
-if hasattr(TyperOption, "get_runtime_param"):
-    _skip_needless_conversion(TyperOption)
-    _skip_needless_conversion(TyperArgument)

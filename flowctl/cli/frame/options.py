@@ -11,7 +11,6 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from flowctl.cli.frame.completion import complete_socket
-from flowctl.cli.frame.parameters import seconds
 from flowctl.cli.frame.session import read_text
 from flowctl.errors import InvalidInput
 from flowctl.model.declarations import DeclaredField, declared_fields
@@ -19,6 +18,7 @@ from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.networks.schedule import Schedule
 from flowctl.model.synonyms import option
 from flowctl.recipe.load.canvases import changed
+from flowctl.recipe.syntax.times import seconds
 from flowctl.recipe.syntax.units import parse_size
 from flowctl.services.calls import calls
 

@@ -7,8 +7,6 @@ from typing import Annotated
 import typer
 
 from flowctl.cli.frame.completion import complete_address, complete_processor, complete_socket
-from flowctl.recipe.syntax.times import moment as moment
-from flowctl.recipe.syntax.times import seconds as seconds
 
 Targets = Annotated[
     list[str],

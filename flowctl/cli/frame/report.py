@@ -8,11 +8,12 @@ import traceback
 from collections.abc import Sequence
 from typing import Any
 
-from typer._click.exceptions import ClickException, MissingParameter, UsageError
+from typer import TyperException
 
-from flowctl.cli.frame import exit_codes
+from flowctl import exit_codes
 from flowctl.cli.frame.flags import wants_json
 from flowctl.cli.frame.streams import tell
+from flowctl.cli.frame.typer_internals import failed_command
 from flowctl.config.paths import find_paths
 from flowctl.errors import FlowError, Misconfigured, NotFound, Problem, RecipeError
 from flowctl.render.basics.kinds import KINDS, is_kind, kind_of, plural_of
@@ -42,13 +43,12 @@ def _listing_of(error: FlowError) -> str:
     return ""
 
 
-def report_usage(error: ClickException, words: Sequence[str]) -> int:
+def report_usage(error: TyperException, words: Sequence[str]) -> int:
     """Print an error in the command line; return the exit code."""
-    ctx = error.ctx if isinstance(error, UsageError) else None
-    path = ctx.command_path if ctx else "flowctl"
+    path = failed_command(error) or "flowctl"
     message, remedy = error.format_message().rstrip("."), f"{path} --help"
     message = message.replace("is not a valid int range", "is not a number")
-    if isinstance(error, MissingParameter) and "'KIND" in message:
+    if message.startswith("Missing argument 'KIND"):
         message, remedy = "which kind?", f"{path} KIND, one of {', '.join(KINDS)}"
     _tell("Usage", exit_codes.USAGE, message, remedy, words, {}, [])
     return exit_codes.USAGE

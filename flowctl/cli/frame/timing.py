@@ -12,7 +12,7 @@ from flowctl.cli.frame.streams import tell
 from flowctl.clock import boot_id
 from flowctl.model.calls.timing import CallTimes
 from flowctl.render.calls.call_times import times_text
-from flowctl.services.control import Control
+from flowctl.services.control import Control, connect_broker
 
 IsTimed = Annotated[
     bool,
@@ -22,7 +22,7 @@ IsTimed = Annotated[
 
 def begin(control: Control) -> CallTimes:
     """Return the times of a call that begins now."""
-    control.broker.blocked()  # opens the connection, which is not a part of the call
+    connect_broker(control)  # not a part of the call
     return CallTimes(boot_id(), control.clock.monotonic())
 
 

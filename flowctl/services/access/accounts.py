@@ -242,6 +242,16 @@ def problems(control: Control, management: str = "") -> Iterator[tuple[str, str]
         yield problem, "for each: flowctl user update NAME"
 
 
+def listed(control: Control) -> list[Account]:
+    """Return all accounts."""
+    return list(control.store.accounts.listed())
+
+
+def current(control: Control) -> Account | None:
+    """Return the account that the database server authenticated; None for the owner and other roles."""
+    return control.store.accounts.current()
+
+
 def find(control: Control, name: str) -> Account:
     """Return an account.
 

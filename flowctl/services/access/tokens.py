@@ -56,6 +56,11 @@ def add(
     return token, secret
 
 
+def listed(control: Control) -> list[Token]:
+    """Return all tokens."""
+    return list(control.store.tokens.listed())
+
+
 def delete(control: Control, name: str) -> None:
     """Delete a token; requests with it are refused from now on.
 

@@ -188,7 +188,18 @@ def kill_worker(control: Control, name: str) -> Worker:
     return control.store.journal.locked(kill)
 
 
+def assigned_to(control: Control, agent: str) -> tuple[list[Deployment], list[Worker]]:
+    """Return the deployments and workers of an agent in all networks, also if one is selected."""
+    fleet = control.store.fleet
+    return list(fleet.deployments(agent=agent)), list(fleet.workers(agent=agent))
+
+
+def last_lease(control: Control) -> Lease | None:
+    """Return the lease of the latest leading scheduler, even if it has expired."""
+    return control.store.scheduling.lease()
+
+
 def leader(control: Control) -> Lease | None:
     """Return the lease of the leading scheduler, or None."""
-    lease = control.store.scheduling.lease()
+    lease = last_lease(control)
     return lease if lease and lease.expires_at > control.clock.now() else None

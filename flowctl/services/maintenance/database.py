@@ -25,6 +25,11 @@ def make_ready(control: Control, *, allow_newer: bool = False) -> None:
         control.store.check_schema()
 
 
+def schema_versions(control: Control) -> tuple[int, int]:
+    """Return the schema version of the database, 0 if it has no tables, and that of this program."""
+    return control.store.schema()
+
+
 def migrate(control: Control) -> list[str]:
     """Migrate the schema to the version of this program; return the applied migrations."""
     control.may_write()

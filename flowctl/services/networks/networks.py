@@ -19,6 +19,15 @@ def listed(control: Control) -> list[Network]:
     return list(control.store.flows.networks())
 
 
+def find(control: Control, name: str) -> Network:
+    """Return a network.
+
+    Raises:
+        NotFound: there is none of this name.
+    """
+    return control.store.flows.network(name)
+
+
 def topology(control: Control, name: str) -> Topology:
     """Return a network with everything in it.
 

@@ -61,9 +61,9 @@ def of_function(control: Control, module: str, task: str, network: str = "") -> 
     raise NotFound("function", name, near=nearest(name, known), remedy="flowctl ls sockets")
 
 
-def listed(control: Control, network: str = "") -> list[Socket]:
-    """Return the sockets of a network, or of all."""
-    return list(control.store.flows.sockets(scope(control, network)))
+def listed(control: Control, network: str = "", processor: str = "") -> list[Socket]:
+    """Return sockets: all, or those of a network, a processor."""
+    return list(control.store.flows.sockets(scope(control, network), processor))
 
 
 def tasks(control: Control, network: str = "") -> list[Task]:

@@ -11,7 +11,7 @@ from aiohttp import web
 from flowctl.errors import Denied, NotFound
 from flowctl.model.cluster.access import DAEMONS
 from flowctl.services.access import accounts, tokens
-from flowctl.services.control import Control, open_control
+from flowctl.services.control import Control, check_servers, open_control
 
 VARIABLE = "FLOWCTL_TOKEN"
 """The environment variable with the token of a cockpit."""
@@ -53,8 +53,7 @@ def with_password(control: Control, name: str, password: str) -> Login:
         context = accounts.context_of(control, account, password)
         settings = replace(control.settings, state=context.state, broker=context.broker)
         with open_control(settings, name="flowctl ui", patience=_PATIENCE) as own:
-            own.store.revision()
-            own.broker.check()
+            check_servers(own)
     except (Denied, NotFound) as error:
         raise Denied("wrong name or password") from error
     if account.role in DAEMONS:

@@ -10,9 +10,9 @@ from msgspec import structs
 
 from flowctl.api.openapi import document, takes_text
 from flowctl.api.problems import UnsupportedType, response_of
-from flowctl.cli.frame.parameters import moment
 from flowctl.errors import CallFailed, InvalidInput
 from flowctl.model.networks.flow import Argument, Socket, SocketSpec, Task
+from flowctl.recipe.syntax.times import moment
 from tests.stores import NOON
 
 SOCKET = Socket(

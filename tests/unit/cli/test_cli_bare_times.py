@@ -8,8 +8,8 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from flowctl.api.openapi import document
-from flowctl.cli.frame.parameters import moment
 from flowctl.errors import InvalidInput
+from flowctl.recipe.syntax.times import moment
 
 NOW = datetime(2026, 11, 5, 12, 30, tzinfo=UTC)
 

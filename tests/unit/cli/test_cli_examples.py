@@ -66,5 +66,5 @@ def test_the_help_of_a_command_ends_with_valid_examples(path: str) -> None:
 
 def test_an_example_with_an_unknown_option_or_argument_is_refused() -> None:
     for line in ("flowctl scale price=4 --speed 3", "flowctl undo 1 2", "flowctl queue look x"):
-        with pytest.raises(typer._click.exceptions.UsageError):
+        with pytest.raises(typer.TyperException):
             parsed(line)

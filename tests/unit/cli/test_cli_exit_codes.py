@@ -7,8 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl import errors
-from flowctl.cli.frame import exit_codes
+from flowctl import errors, exit_codes
 
 INTERRUPTED_IMPORT = """
 import signal

@@ -6,10 +6,10 @@ import pytest
 
 from flowctl.cli.commands.explain import find
 from flowctl.cli.frame.options import pairs, schedule_of
-from flowctl.cli.frame.parameters import moment, seconds
 from flowctl.cli.frame.watch import changed
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.recipe.syntax.schema import describe
+from flowctl.recipe.syntax.times import moment, seconds
 from flowctl.services.cluster.processors import target_cpus
 
 NOW = datetime(2026, 11, 5, 12, 0, tzinfo=UTC)

@@ -10,10 +10,10 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from flowctl.cli.frame.parameters import moment
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.schedule import Schedule
 from flowctl.model.networks.schedule_text import schedule_text
+from flowctl.recipe.syntax.times import moment
 from flowctl.text.formatting import clock_time, time_of_day
 
 NOW = datetime(2026, 11, 5, 12, 30, tzinfo=UTC)
