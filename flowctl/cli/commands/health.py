@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from flowctl.cli.frame import exit_codes
+from flowctl import exit_codes
 from flowctl.cli.frame.completion import complete_processor
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
