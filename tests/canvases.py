@@ -22,6 +22,7 @@ from flowctl.model.calls.canvas import (
 )
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.messages import Failure, Outgoing
+from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store
@@ -92,7 +93,7 @@ def launched(program: Node, value: Any, id_: str = "root", **canvas: Any) -> Fin
         duration=None,
         worker="",
     )
-    return Finished(call=root, launch=Launch(canvas=made, body=json.dumps(value).encode()))
+    return Finished(call=root, launch=Launch(canvas=made, input=Value(json.dumps(value).encode())))
 
 
 def done(outgoing: Outgoing, **fields: Any) -> Finished:
@@ -104,7 +105,7 @@ def done(outgoing: Outgoing, **fields: Any) -> Finished:
     if message.content_type == BOUND:
         value = value["input"]
     result = json.dumps(FUNCTIONS[socket](value)).encode()
-    return Finished(call=record, result=result, pointer=message.canvas)
+    return Finished(call=record, result=Value(result), pointer=message.canvas)
 
 
 def broken(outgoing: Outgoing, failure: Failure = BAD) -> Finished:

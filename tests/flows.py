@@ -9,6 +9,7 @@ from agentd.worker.call.active_call import ActiveCall, active_call_of
 from agentd.worker.call.routing import CallEnd, Route
 from flowctl.broker.base import Delivery
 from flowctl.model.calls.messages import Message
+from flowctl.model.calls.values import JSON, Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import (
     Plug,
@@ -79,9 +80,11 @@ def route(*outbound: Plug, inbound: Plug | None = None, **spec: Any) -> Route:
     )  # fmt: skip
 
 
-def outcome(result: bytes = b"1", **fields: Any) -> CallEnd:
+def outcome(result: bytes = b"1", content_type: str = JSON, **fields: Any) -> CallEnd:
     """Return an outcome of half a second."""
-    return CallEnd(started_at=NOW, finished_at=NOW, duration=0.5, result=result, **fields)
+    return CallEnd(
+        started_at=NOW, finished_at=NOW, duration=0.5, result=Value(result, content_type), **fields
+    )
 
 
 def delivery(number: int = 1, queue: str = "shop.parse.rows", **fields: Any) -> Delivery:

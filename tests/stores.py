@@ -12,6 +12,7 @@ from typing import Any
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.calls.values import Value
 from flowctl.model.cluster.fleet import Agent, Resources
 from flowctl.model.cluster.reports import AgentBeat
 from flowctl.model.ids import CallId, RunId
@@ -150,7 +151,8 @@ def outgoing(
 
 def finished(id_: str, *out: Outgoing, result: bytes | None = b"1", **fields: Any) -> Finished:
     """What a worker commits of a call."""
-    return Finished(call=call(id_, outputs=len(out), **fields), result=result, outgoing=tuple(out))
+    value = None if result is None else Value(result)
+    return Finished(call=call(id_, outputs=len(out), **fields), result=value, outgoing=tuple(out))
 
 
 def ids(calls: Iterable[Call]) -> list[str]:

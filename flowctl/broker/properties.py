@@ -1,7 +1,8 @@
 """Conversion of a `Message` to AMQP properties and headers, the same for both brokers. Pure.
 
 Properties of other clients are either read or refused as `Malformed`; the body is never parsed
-here. Headers of flowctl begin with `x-fc-`.
+here. Each field of a message without an AMQP property has the header `x-fc-FIELD`, which is omitted if the field
+has its default.
 """
 
 from __future__ import annotations
@@ -10,18 +11,19 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from itertools import compress
-from operator import attrgetter
+from operator import attrgetter, ne
 from typing import Any, TypeVar
 
 import msgspec
+from msgspec import structs
 
 from flowctl import decoding
 from flowctl.errors import Malformed, TooLarge
-from flowctl.model.calls.messages import MOST_SENT, Gather, Message, Outgoing
+from flowctl.model.calls.messages import Gather, Message, Outgoing
+from flowctl.model.calls.values import JSON, Value, check_size
 from flowctl.model.ids import CallId, RunId, new_id
 
 T = TypeVar("T")
-MAX_BODY = MOST_SENT
 MAX_HEADERS = 64 * 1024
 """Bytes of all headers together; they must fit into one AMQP frame."""
 MAX_SHORT = 255
@@ -29,19 +31,30 @@ MAX_SHORT = 255
 MAX_NAME = 1000
 """Bytes of a name in a header: Postgres limits the rows of an index to 2,704 bytes."""
 MAX_NUMBER = 2**31 - 1
-"""Attempts and hops are 32-bit numbers on the wire."""
+"""Numbers have 32 bits on the wire."""
 
 PREFIX = "x-fc-"
-_ATTEMPT, _HOPS, _GATHERED, _SENT = (PREFIX + n for n in ("attempt", "hops", "gathers", "sent-us"))
-_OPTIONAL = {
-    name: PREFIX + name
-    for name in (
-        "parent", "plug", "argument", "together", "canvas", "reason", "origin", "replays", "hops",
-        "again", "keyed", "due", "scheduled",
-    )
-} | {"traceparent": "traceparent"}  # fmt: skip
-"""The headers for those fields of a message that are written unchanged, unless they are empty."""
-_optional_values = attrgetter(*_OPTIONAL)
+_SENT = PREFIX + "sent-us"
+_WITHOUT_HEADER = (
+    "id",
+    "run_id",
+    "body",
+    "content_type",
+    "reply_to",
+    "sent_at",
+    "extra",
+    "delayed_until",
+)
+_FIELDS = {
+    field.name if field.name == "traceparent" else PREFIX + field.name.replace("_", "-"): field
+    for field in structs.fields(Message)
+    if field.name not in _WITHOUT_HEADER
+}
+"""The field of a message for each header."""
+_field_values = attrgetter(*(field.name for field in _FIELDS.values()))
+_DEFAULTS = tuple(field.default for field in _FIELDS.values())
+_NUMBERS = tuple(header for header, field in _FIELDS.items() if field.type is int)
+_AS_JSON = tuple(header for header, field in _FIELDS.items() if field.type not in (str, bool, int))
 _STORED = {
     PREFIX + "parent": MAX_SHORT,
     PREFIX + "replays": MAX_SHORT,
@@ -57,7 +70,6 @@ _NOT_FOREIGN = (PREFIX, *_BROKERS_OWN)
 _SHORT = ("message_id", "correlation_id", "content_type", "reply_to")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MICROSECOND = timedelta(microseconds=1)
-_GATHERS = decoding.json_decoder(tuple[Gather, ...])
 
 
 def to_properties(message: Message) -> dict[str, Any]:
@@ -67,7 +79,7 @@ def to_properties(message: Message) -> dict[str, Any]:
         Malformed: an id or a header cannot be written to the wire.
         TooLarge: the body or the headers are over their limit.
     """
-    check_body(message.body)
+    check_size(message)
     headers = _headers(message)
     properties: dict[str, Any] = {
         "message_id": message.id,
@@ -84,9 +96,6 @@ def to_properties(message: Message) -> dict[str, Any]:
     if not _is_plain(f"{message.id}{message.run_id}{message.content_type}{message.reply_to}"):
         for name in _SHORT:
             _check_name(name, properties.get(name, ""))
-    for name, number in (("attempt", message.attempt), ("hops", message.hops)):
-        if not 0 <= number <= MAX_NUMBER:
-            raise Malformed(f"{name} {number} cannot be sent")
     if not _is_plain("".join([*headers, *map(str, headers.values())])):
         _check_headers(headers)
     return properties
@@ -114,13 +123,13 @@ def from_properties(properties: Mapping[str, Any], body: bytes) -> Message:
         id=CallId(call_id),
         run_id=RunId(run_id or call_id),
         body=body,
-        content_type=content_type or "application/json",
+        content_type=content_type or JSON,
         reply_to=reply_to,
         sent_at=_read_time(properties.get("timestamp"), headers.get(_SENT)),
         extra=extra,
     )
     # To pass `fields` above would put all arguments into a dictionary first.
-    return msgspec.structs.replace(message, **fields) if fields else message
+    return structs.replace(message, **fields) if fields else message
 
 
 def salvage(properties: Mapping[str, Any], body: bytes) -> Message:
@@ -130,7 +139,7 @@ def salvage(properties: Mapping[str, Any], body: bytes) -> Message:
     except Malformed as error:
         found = properties.get("message_id")
         call_id = found if isinstance(found, str) and found else new_id()
-        return Message(id=CallId(call_id), run_id=RunId(call_id), body=body, reason=str(error))
+        return structs.replace(Message.first(CallId(call_id), Value(body)), reason=str(error))
 
 
 def encode_all(
@@ -162,28 +171,19 @@ def republished(headers: Mapping[Any, Any]) -> dict[Any, Any]:
     }
 
 
-def check_body(body: bytes) -> None:
-    """Refuse a body that is larger than the brokers accept.
-
-    Raises:
-        TooLarge: it has more than `MAX_BODY` bytes.
-    """
-    if len(body) > MAX_BODY:
-        raise TooLarge(
-            f"a message of {len(body):,} bytes is over the limit of {MAX_BODY:,} ({MAX_BODY >> 20} MiB)",
-            remedy="store the data elsewhere and send its location",
-        )
-
-
 def _headers(message: Message) -> dict[str, Any]:
-    values = _optional_values(message)
-    headers: dict[str, Any] = dict(compress(zip(_OPTIONAL.values(), values, strict=True), values))
+    values = _field_values(message)
+    headers: dict[str, Any] = {}
+    if values != _DEFAULTS:
+        headers.update(compress(zip(_FIELDS, values, strict=True), map(ne, values, _DEFAULTS)))
+        for header in _NUMBERS:
+            if not 0 <= headers.get(header, 0) <= MAX_NUMBER:
+                raise Malformed(f"{_FIELDS[header].name} {headers[header]} cannot be sent")
+        for header in _AS_JSON:
+            if header in headers:
+                headers[header] = msgspec.json.encode(headers[header]).decode()
     if message.extra:
         headers |= {name: text for name, text in message.extra.items() if _is_foreign(name)}
-    if message.attempt != 1:
-        headers[_ATTEMPT] = message.attempt
-    if message.gathers:
-        headers[_GATHERED] = msgspec.json.encode(message.gathers).decode()
     return headers
 
 
@@ -274,16 +274,20 @@ def _read_number(least: int, name: str, value: object) -> int:
     return value
 
 
-def _read_gathers(name: str, value: object) -> tuple[Gather, ...]:
+def _read_json(field: structs.FieldInfo, name: str, value: object) -> Any:
     text = _read_text(name, value)
     if not text:
-        return ()
+        return field.default
     if len(text) > MAX_HEADERS:
         raise Malformed(f"{name} is too long")
     try:
-        gathers = _GATHERS.decode(text)
+        return decoding.decode(text, field.type)
     except (msgspec.DecodeError, UnicodeEncodeError, RecursionError) as error:
         raise Malformed(f"{name}: {error}") from error
+
+
+def _read_gathers(name: str, value: object) -> tuple[Gather, ...]:
+    gathers: tuple[Gather, ...] = _read_json(_FIELDS[name], name, value)
     for gather in gathers:
         _check_name(name, gather.socket)
         _check_name(name, gather.call_id)
@@ -312,16 +316,21 @@ def _read_time(seconds: object, exact: object) -> datetime | None:
 
 def _is_foreign(name: object) -> bool:
     """Return whether a header of another program is passed on; names that are not UTF-8 are bytes."""
-    return isinstance(name, str) and name != "traceparent" and not name.startswith(_NOT_FOREIGN)
+    return isinstance(name, str) and name not in _FIELDS and not name.startswith(_NOT_FOREIGN)
 
 
-_READERS: dict[str, tuple[str, Callable[[str, object], object]]] = {
-    **{h: (name, _read_stored if h in _STORED else _read_text) for name, h in _OPTIONAL.items()},
-    _ATTEMPT: ("attempt", partial(_read_number, 1)),
-    _HOPS: ("hops", partial(_read_number, 0)),
-    _GATHERED: ("gathers", _read_gathers),
-    PREFIX + "again": ("again", _read_flag),
-    PREFIX + "keyed": ("keyed", _read_flag),
-    PREFIX + "scheduled": ("scheduled", _read_flag),
+_Reader = Callable[[str, object], object]
+_BY_TYPE: dict[object, _Reader] = {str: _read_text, bool: _read_flag, int: partial(_read_number, 0)}
+_BY_HEADER: dict[str, _Reader] = {
+    **dict.fromkeys(_STORED, _read_stored),
+    PREFIX + "attempt": partial(_read_number, 1),
+    PREFIX + "gathers": _read_gathers,
+}
+_READERS = {
+    header: (
+        field.name,
+        _BY_HEADER.get(header) or _BY_TYPE.get(field.type) or partial(_read_json, field),
+    )
+    for header, field in _FIELDS.items()
 }
 """The field of a message for each header of flowctl, and the function that checks its value."""

@@ -13,38 +13,28 @@ from flowctl import decoding
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.messages import Failure, Message, Outgoing
 from flowctl.model.calls.timing import WorkerTimes
+from flowctl.model.calls.values import JSON, MAX_REPLIED, Value
 from flowctl.model.states import CallStatus
 
-MAX_BODY = 64 * 1024
-"""Maximum bytes of a result; for a larger one the reply only says that it is recorded."""
 STATUS = "flowctl-status"
 SOCKET = "flowctl-socket"
 LEFT_OUT = "flowctl-left-out"
 """Headers of a reply: status of the call, its socket, and whether the body was omitted."""
 TIMES = "flowctl-times"
 """Header: in a message, it requests the times of the call in its worker; in the reply, it contains them."""
-_JSON = "application/json"
 _FAILURE = decoding.json_decoder(Failure)
 _TIMES = decoding.json_decoder(WorkerTimes)
 
 
 def reply_message(asked: Message, answer: Answer) -> Outgoing:
     """Return the reply with `answer` for the sender of `asked`."""
-    body = answer.body if answer.failure is None else msgspec.json.encode(answer.failure)
+    value = answer.result if answer.failure is None else Value(msgspec.json.encode(answer.failure))
     extra = {STATUS: str(answer.status), SOCKET: answer.socket}
     if answer.times is not None:
         extra[TIMES] = msgspec.json.encode(answer.times).decode()
-    if body is None or len(body) > MAX_BODY:
-        body, extra[LEFT_OUT] = b"", "yes"
-    message = Message(
-        id=asked.id,
-        run_id=asked.run_id,
-        body=body,
-        content_type=answer.content_type if answer.failure is None else _JSON,
-        traceparent=asked.traceparent,
-        extra=extra,
-    )
-    return Outgoing(queue=asked.reply_to, message=message)
+    if value is None or len(value.body) > MAX_REPLIED:
+        value, extra[LEFT_OUT] = Value(b"", value.content_type if value else JSON), "yes"
+    return Outgoing(queue=asked.reply_to, message=asked.reply(value, extra))
 
 
 def is_reply(message: Message) -> bool:
@@ -60,9 +50,12 @@ def read_reply(message: Message) -> Answer | None:
     """Return the answer contained in a reply, or None if it is not one."""
     try:
         status = CallStatus(message.extra.get(STATUS, ""))
-        failure, body = None, None if LEFT_OUT in message.extra else message.body
-        if status is not CallStatus.FINISHED and body is not None:
-            failure, body = _FAILURE.decode(body), None
+        failure, result = None, None
+        if LEFT_OUT not in message.extra:
+            if status is CallStatus.FINISHED:
+                result = Value(message.body, message.content_type)
+            else:
+                failure = _FAILURE.decode(message.body)
         times = _TIMES.decode(message.extra[TIMES]) if TIMES in message.extra else None
     except (ValueError, msgspec.DecodeError):
         return None
@@ -71,7 +64,6 @@ def read_reply(message: Message) -> Answer | None:
         socket=message.extra.get(SOCKET, ""),
         status=status,
         failure=failure,
-        content_type=message.content_type,
-        body=body,
+        result=result,
         times=times,
     )

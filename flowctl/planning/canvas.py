@@ -25,17 +25,9 @@ from flowctl.model.calls.canvas import (
     name_of,
 )
 from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.values import JSON, Value
 
-JSON = "application/json"
 _EMPTY = b"[]"
-
-
-@dataclass(frozen=True, slots=True)
-class Value:
-    """A body with its content type."""
-
-    body: bytes
-    content_type: str = JSON
 
 
 @dataclass(frozen=True, slots=True)

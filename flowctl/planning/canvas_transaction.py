@@ -19,7 +19,8 @@ from flowctl.model.calls.canvas import (
     path_text,
     place_id,
 )
-from flowctl.model.calls.messages import MOST_SENT, Failure, Message, Outgoing
+from flowctl.model.calls.messages import Failure, Message, Outgoing
+from flowctl.model.calls.values import MAX_SENT, Value
 from flowctl.model.ids import CallId, RunId, child_call_id, derived_id
 from flowctl.model.states import CallStatus
 from flowctl.planning.canvas import (
@@ -30,7 +31,6 @@ from flowctl.planning.canvas import (
     Move,
     Open,
     Send,
-    Value,
     describe_path,
     fail_child,
 )
@@ -94,14 +94,14 @@ class CanvasChanges:
             self._break(canvas, move, cause)
 
     def _send(self, canvas: Canvas, move: Send, cause: CallId) -> None:
-        if len(move.value.body) > MOST_SENT:
+        if len(move.value.body) > MAX_SENT:
             failure = _too_large("input", move.value)
             self.follow(canvas, fail_child(canvas.program, move.path, failure), cause)
         else:
             self.outgoing.append((cause, _outgoing(canvas, move, self._moment())))
 
     def _end(self, canvas: Canvas, value: Value, cause: CallId) -> None:
-        if canvas.exit and len(value.body) > MOST_SENT:
+        if canvas.exit and len(value.body) > MAX_SENT:
             self._break(canvas, Break((), _too_large("result", value)), cause)
         else:
             self.ended.append((canvas, value))
@@ -145,17 +145,12 @@ class CanvasChanges:
     def _exit(self, canvas: Canvas, cause: CallId, value: Value, call_id: CallId) -> None:
         """Send the result of a canvas over the plugs of its processor."""
         if canvas.exit:
-            message = Message(
-                id=call_id,
-                run_id=RunId(canvas.run_id),
-                body=value.body,
-                content_type=value.content_type,
-                parent=canvas.id,
-                canvas=canvas.outer,
-                gathers=canvas.gathers,
+            message = canvas.message().child(
+                call_id,
+                value,
                 hops=canvas.hops + 1,
-                traceparent=canvas.traceparent,
-                due=canvas.due,
+                gathers=canvas.gathers,
+                canvas=canvas.outer,
                 sent_at=self.now,
             )
             self.outgoing.append((cause, Outgoing(queue=canvas.exit, message=message)))
@@ -163,22 +158,17 @@ class CanvasChanges:
 
 def _too_large(what: str, value: Value) -> Failure:
     """Return an error if a value exceeds the size limit of messages."""
-    size = f"{len(value.body):,} bytes are over the limit of {MOST_SENT:,}"
+    size = f"{len(value.body):,} bytes are over the limit of {MAX_SENT:,}"
     return Failure(type="TooLarge", message=f"its {what} cannot be sent: {size}")
 
 
 def _outgoing(canvas: Canvas, move: Send, now: datetime) -> Outgoing:
     network, slash, socket = move.step.socket.rpartition("/")
-    message = Message(
-        id=place_id(canvas.id, move.path),
-        run_id=RunId(canvas.run_id),
-        body=move.value.body,
-        content_type=move.value.content_type,
-        parent=place_id(canvas.id, move.path[:-1]),
-        canvas=Pointer(canvas.id, move.path, move.keep).text(),
+    message = canvas.message(move.path[:-1]).child(
+        place_id(canvas.id, move.path),
+        move.value,
         hops=canvas.hops,
-        traceparent=canvas.traceparent,
-        due=canvas.due,
+        canvas=Pointer(canvas.id, move.path, move.keep).text(),
         sent_at=now,
     )
     return Outgoing(queue=f"{network if slash else canvas.network}.{socket}", message=message)

@@ -25,6 +25,7 @@ from flowctl.model.calls.plug_messages import (
     gather_key,
     substitute,
 )
+from flowctl.model.calls.values import Value
 from flowctl.model.networks.flow import Plug, Track
 from flowctl.model.states import TERMINAL, CallStatus
 
@@ -115,7 +116,7 @@ def outcome(unrun: UnrunCall, at: datetime, *, has_joined: bool) -> tuple[Finish
         call=call,
         outgoing=tuple(sent),
         events=(event,) if status is CallStatus.FAILED else (),
-        given=keep(message.content_type, message.body) if has_input else StoredInput(),
+        given=keep(message) if has_input else StoredInput(),
         pointer=message.canvas,
     ), arrival
 
@@ -128,11 +129,11 @@ def _reports(
     at: datetime,
 ) -> list[Outgoing]:
     # The dead letter can be sent again and fail again, and each report needs a separate ID.
-    number, body = int(at.timestamp() * 1e6), json.encode(failure)
+    number, report = int(at.timestamp() * 1e6), Value(json.encode(failure))
     return [
         Outgoing(
             queue=plug.queue,
-            message=child_message(plug, message, number, body, "application/json", gathers),
+            message=child_message(plug, message, number, report, gathers),
         )
         for plug in destination.error_plugs
     ]
@@ -145,7 +146,6 @@ def _arrival(destination: Destination, message: Message, scatter: Gather) -> Arr
         key=gather_key(message, scatter),
         argument=str(scatter.index),
         message=absence,
-        content_type=ABSENT,
     )
     call = _call(destination, absence, CallStatus.WAITING)
     return Arrival(slot=slot, call=call, mode="gather", total=max(1, scatter.total))

@@ -16,9 +16,10 @@ from msgspec.structs import replace
 
 from flowctl import failpoints
 from flowctl.errors import InvalidInput
-from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.calls.messages import Message, Outgoing, SendOptions
+from flowctl.model.calls.values import Value
 from flowctl.model.cluster.reports import Fire
-from flowctl.model.ids import CallId, RunId, fire_call_id
+from flowctl.model.ids import CallId, fire_call_id
 from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.naming import socket_queue
 from flowctl.model.networks.schedule import Catchup, Overlap, Schedule
@@ -290,13 +291,11 @@ def _with_message(fire: Fire, schedule: Schedule, now: datetime) -> _Fired:
     # A backfill may repeat a due time whose call was cancelled, so its call needs another ID.
     times = filter(None, (fire.due_at, fire.waiting_since))
     call_id = fire_call_id(fire.socket, " ".join(time.isoformat() for time in times))
-    message = Message(
-        id=call_id,
-        run_id=RunId(call_id),
-        body=schedule.payload.encode(),
+    message = Message.first(
+        call_id,
+        Value(schedule.payload.encode()),
+        SendOptions(due=due_text(schedule, fire.due_at), scheduled=True),
         sent_at=now if fire.waiting_since else fire.due_at,
-        due=due_text(schedule, fire.due_at),
-        scheduled=True,
     )
     sent = replace(fire, call_id=call_id, sent_at=now, waiting_since=None)
     return sent, Outgoing(queue=fire.socket, message=message)

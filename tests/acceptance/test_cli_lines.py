@@ -14,7 +14,7 @@ from typing import IO, Any
 import pytest
 
 from flowctl.cli.frame.sending import BATCH
-from flowctl.model.calls.messages import MOST_SENT
+from flowctl.model.calls.values import MAX_SENT
 from tests.cluster import PATIENCE
 from tests.command import ROOT, Command
 
@@ -67,7 +67,7 @@ def test_lines_of_a_pipe_are_sent_as_they_arrive(shop: Command) -> None:
 
 @pytest.mark.parametrize(
     ("last", "reason"),
-    [(b"bad", b"not JSON"), (b'"%s"' % (MOST_SENT * b"x"), b"16 MiB")],
+    [(b"bad", b"not JSON"), (b'"%s"' % (MAX_SENT * b"x"), b"16 MiB")],
     ids=["bad", "large"],
 )
 def test_a_bad_line_late_in_a_file_changes_nothing(
@@ -93,8 +93,8 @@ def test_several_batches_are_one_document_with_different_keyed_calls(shop: Comma
 
 
 def test_a_value_that_is_too_large_or_too_deep_names_the_limit(shop: Command) -> None:
-    large = shop("send", "a.large", "-", "--bytes", stdin="x" * (MOST_SENT + 1))
-    assert f"the limit is {MOST_SENT >> 20} MiB" in large.err
+    large = shop("send", "a.large", "-", "--bytes", stdin="x" * (MAX_SENT + 1))
+    assert f"the limit is {MAX_SENT >> 20} MiB" in large.err
     deep = shop("send", "a.large", "[" * 5000 + "]" * 5000)
     assert "nested more than 250 levels" in deep.err
     assert queued(shop, "large") == 0

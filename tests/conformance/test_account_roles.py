@@ -12,6 +12,7 @@ from msgspec import structs
 from flowctl.errors import Denied
 from flowctl.model.calls.canvas import Canvas, Launch, Pipeline, Step
 from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Role, Token
 from flowctl.model.cluster.alerts import Alert
 from flowctl.model.cluster.journal import Entry
@@ -86,7 +87,9 @@ def send_canvas(store: Store) -> None:
         id_, run_id=RunId(id_), status=CallStatus.WAITING, finished_at=None, socket="pipeline",
         worker="", agent="",
     )  # fmt: skip
-    follow = store.traffic.conclude([Finished(call=call, launch=Launch(canvas=canvas, body=b"1"))])
+    follow = store.traffic.conclude(
+        [Finished(call=call, launch=Launch(canvas=canvas, input=Value(b"1")))]
+    )
     assert [out.queue for out in follow[id_]] == ["shop.parse.rows"]
     store.traffic.sent(follow[id_])
     store.traffic.cancel_canvas(id_)

@@ -9,9 +9,9 @@ from datetime import UTC, datetime
 import pytest
 
 from flowctl.broker.base import Broker, QueueSpec
-from flowctl.broker.properties import MAX_BODY
 from flowctl.errors import PublishFailed
 from flowctl.model.calls.messages import Gather, Message, Outgoing
+from flowctl.model.calls.values import MAX_SENT
 from tests.inbox import PATIENCE, consuming, depth, message, outgoing, publish, until, until_ready
 
 Name = Callable[[str], str]
@@ -93,7 +93,7 @@ def test_an_unknown_queue_is_told_and_the_others_get_theirs(
 def test_a_body_over_the_limit_is_told_and_the_others_get_theirs(
     broker: Broker, queue: str
 ) -> None:
-    huge = outgoing(queue, b"x" * (MAX_BODY + 1))
+    huge = outgoing(queue, b"x" * (MAX_SENT + 1))
     with pytest.raises(PublishFailed) as failure:
         broker.publish([outgoing(queue, "before"), huge, outgoing(queue, "after")])
     assert failure.value.reasons == {huge.message.id: "too large"}

@@ -9,9 +9,10 @@ import pytest
 from msgspec.structs import replace
 
 from flowctl.broker.base import Broker
-from flowctl.broker.replies import MAX_BODY, read_reply, reply_message
+from flowctl.broker.replies import read_reply, reply_message
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.messages import Failure, Message, Outgoing
+from flowctl.model.calls.values import MAX_REPLIED, Value
 from flowctl.model.states import CallStatus
 from tests.inbox import PATIENCE, Inbox, consuming, message, until
 
@@ -49,7 +50,7 @@ def ask(asker: Broker, worker: Broker, queue: str, ear: Ear, count: int = 1) -> 
 
 def done(asked: Message, body: bytes = b"42", content_type: str = "application/json") -> Answer:
     return Answer(
-        id=asked.id, socket="p.f", status=CallStatus.FINISHED, body=body, content_type=content_type
+        id=asked.id, socket="p.f", status=CallStatus.FINISHED, result=Value(body, content_type)
     )
 
 
@@ -88,7 +89,7 @@ def test_failures_travel_whole_and_large_results_only_as_a_hint(
     failure = Failure(type="ValueError", message="no", traceback="Traceback ...", input=[1])
     answer = Answer(id=failed.id, socket="p.f", status=CallStatus.FAILED, failure=failure)
     worker.tell(
-        [reply_message(failed, answer), reply_message(large, done(large, b"x" * (MAX_BODY + 1)))]
+        [reply_message(failed, answer), reply_message(large, done(large, b"x" * (MAX_REPLIED + 1)))]
     )
     assert ear.wait(2) == [answer, replace(done(large), body=None)]
 

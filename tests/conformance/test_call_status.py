@@ -16,6 +16,7 @@ from flowctl.client.handles import Handle
 from flowctl.client.session import ClientSession
 from flowctl.config.settings import load
 from flowctl.errors import CallFailed, NotFound
+from flowctl.model.calls.messages import SendOptions
 from flowctl.model.cluster.access import Role
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import NetworkSpec, Socket
@@ -84,9 +85,9 @@ def record(control: Control, call_id: CallId, status: CallStatus) -> None:
 def test_a_repeated_key_does_not_overtake_its_delayed_call(
     control: Control, socket: Socket
 ) -> None:
-    (first,) = calls.send(control, socket, ONE, key="k", delay=HOUR)
-    assert Requester(control).send(socket, TWO, key="k").ids == (first,)
-    repeated, second = calls.send(control, socket, TWO * 2, key="k")
+    (first,) = calls.send(control, socket, ONE, SendOptions(key="k", delay=HOUR))
+    assert Requester(control).send(socket, TWO, SendOptions(key="k")).ids == (first,)
+    repeated, second = calls.send(control, socket, TWO * 2, SendOptions(key="k"))
     assert repeated == first
     assert [
         (message.id, message.body, bool(message.delayed_until))
@@ -95,9 +96,9 @@ def test_a_repeated_key_does_not_overtake_its_delayed_call(
 
 
 def test_the_key_of_a_finished_call_sets_no_timer(control: Control, socket: Socket) -> None:
-    (call_id,) = calls.send(control, socket, ONE, key="k")
+    (call_id,) = calls.send(control, socket, ONE, SendOptions(key="k"))
     record(control, call_id, CallStatus.FINISHED)
-    assert calls.send(control, socket, ONE, key="k", delay=HOUR) == [call_id]
+    assert calls.send(control, socket, ONE, SendOptions(key="k", delay=HOUR)) == [call_id]
     assert control.store.timers.find(call_id) is None
 
 
@@ -111,7 +112,7 @@ def test_calls_stay_cancelled_when_their_network_is_purged(
     is_orphan: bool,
 ) -> None:
     control = session.control
-    (call_id,) = calls.send(control, socket, ONE, delay=delay)
+    (call_id,) = calls.send(control, socket, ONE, SendOptions(delay=delay))
     record(control, CallId("earlier"), CallStatus.FINISHED)
     if is_orphan:
         apply(control, "other")

@@ -14,7 +14,8 @@ from msgspec import structs
 
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.canvas import Node, place_id
-from flowctl.model.calls.messages import MOST_SENT, Outgoing
+from flowctl.model.calls.messages import Outgoing
+from flowctl.model.calls.values import MAX_SENT, Value
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store
@@ -209,7 +210,7 @@ def test_the_patterns_around_a_failure_wait_for_nothing_until_it_is_sent_again(
 def test_a_result_that_no_message_can_carry_fails_the_canvas(store: Store) -> None:
     (first,) = starts(store, pipeline(step("a.mark"), step("b.mark")))
     large = done(first)
-    large.result = b'"' + b"x" * MOST_SENT + b'"'
+    large.result = Value(b'"' + b"x" * MAX_SENT + b'"')
     assert conclude(store, large) == []
     root = store.traffic.call("root")
     assert root.failure
@@ -222,7 +223,7 @@ def test_what_comes_out_too_large_for_a_plug_fails_the_canvas_and_that_is_sent_o
 ) -> None:
     (first,) = starts(store, pipeline(step("a.mark")), exit="shop.flow.complete")
     large = done(first)
-    large.result = b'"' + b"x" * MOST_SENT + b'"'
+    large.result = Value(b'"' + b"x" * MAX_SENT + b'"')
     (told,) = conclude(store, large)
     assert b"its result cannot be sent" in told.message.body
     root = store.traffic.call("root")

@@ -10,6 +10,7 @@ from flowctl.errors import InvalidInput
 from flowctl.model.calls.commits import Claim, Finished
 from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.state.backends import postgres_columns
@@ -40,7 +41,7 @@ def varied() -> list[Finished]:
             duration=(None, 0, 7e-06, 1 / 3)[n % 4],
             failure=Failure(type="Error", message=text) if n == 1 else None,
         )
-        made.given = keep("text/plain", text.encode())
+        made.given = keep(Value(text.encode(), "text/plain"))
         batch.append(made)
     return batch
 
@@ -102,7 +103,7 @@ def test_it_deletes_claims(store: Store) -> None:
 
 def test_nothing_is_recorded_if_a_later_statement_fails(store: Store, state_url: str) -> None:
     batch = alike()
-    batch[7].content_type = "\0" if state_url.startswith("postgres") else "\ud800"
+    batch[7].result = Value(b"1", "\0" if state_url.startswith("postgres") else "\ud800")
     with pytest.raises(InvalidInput):
         store.traffic.commit(batch)
     assert store.traffic.outcomes([each.call.id for each in batch]) == []

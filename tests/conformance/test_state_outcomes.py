@@ -1,6 +1,7 @@
 """What many calls came to is read in one look, on both databases."""
 
-from flowctl.model.calls.inputs import MOST_INPUT, Input, keep
+from flowctl.model.calls.inputs import keep
+from flowctl.model.calls.values import MAX_RECORDED_INPUT, Value
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store
 from tests.stores import call, finished, ids
@@ -24,16 +25,16 @@ def test_those_that_ended_come_with_what_they_returned(store: Store) -> None:
 
 def test_what_a_call_was_given_is_kept_with_it(store: Store) -> None:
     made = finished("c1")
-    made.given = keep("application/json", b'{"a": "\\u0000 \xc3\xa9"}')
+    made.given = keep(Value(b'{"a": "\\u0000 \xc3\xa9"}'))
     odd = finished("c2", replays="c1")
-    odd.given = keep("application/octet-stream", b"\x00\xff")
+    odd.given = keep(Value(b"\x00\xff", "application/octet-stream"))
     large = finished("c3")
-    large.given = keep("text/plain", b"x" * (MOST_INPUT + 1))
+    large.given = keep(Value(b"x" * (MAX_RECORDED_INPUT + 1), "text/plain"))
     store.traffic.commit([made, odd, large])
-    assert store.traffic.input("c1") == Input(
+    assert store.traffic.input("c1") == Value(
         content_type="application/json", body=b'{"a": "\\u0000 \xc3\xa9"}'
     )
-    assert store.traffic.input("c2") == Input(
+    assert store.traffic.input("c2") == Value(
         content_type="application/octet-stream", body=b"\x00\xff"
     )
     assert store.traffic.input("c3") is None
@@ -46,6 +47,6 @@ def test_what_runs_has_no_input_yet_and_gets_it_with_its_outcome(store: Store) -
     store.traffic.begun([call("c1", status=CallStatus.RUNNING, finished_at=None)])
     assert store.traffic.input("c1") is None
     made = finished("c1")
-    made.given = keep("application/json", b"7")
+    made.given = keep(Value(b"7"))
     store.traffic.commit([made])
-    assert store.traffic.input("c1") == Input(content_type="application/json", body=b"7")
+    assert store.traffic.input("c1") == Value(content_type="application/json", body=b"7")

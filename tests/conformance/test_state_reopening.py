@@ -44,9 +44,7 @@ def test_many_are_reopened(store: Store) -> None:
 
 
 def arrival(id_: str, argument: str) -> Arrival:
-    slot = Slot(
-        socket="shop.add.pair", key="", argument=argument, message=message(id_), content_type=""
-    )
+    slot = Slot(socket="shop.add.pair", key="", argument=argument, message=message(id_))
     return Arrival(
         slot=slot, call=call(id_, status=CallStatus.WAITING), mode="zip", needs=("left", "right")
     )

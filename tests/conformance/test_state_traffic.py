@@ -13,6 +13,7 @@ from flowctl.model.calls.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, Call
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.commits import Claim, Finished, Known
 from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId, alone
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
@@ -39,8 +40,7 @@ def test_a_commit_keeps_everything_of_a_call(store: Store) -> None:
     )
     item = Finished(
         call=kept,
-        result=b"\x00\xff1",
-        content_type="application/octet-stream",
+        result=Value(b"\x00\xff1", "application/octet-stream"),
         outgoing=(outgoing("d1"),),
         events=(event("c1", "received"), event("c1", "postrun")),
     )

@@ -19,7 +19,7 @@ from flowctl.errors import CallFailed, NotFound, Refused, TimedOut
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import Parallel, Pipeline, Step
 from flowctl.model.calls.joining import Arrival, Slot
-from flowctl.model.calls.messages import Gather, Message, Outgoing
+from flowctl.model.calls.messages import Gather, Message, Outgoing, SendOptions
 from flowctl.model.calls.plug_messages import ABSENT, gather_key
 from flowctl.model.cluster.access import Role
 from flowctl.model.ids import CallId, new_id
@@ -166,7 +166,7 @@ def test_a_gather_continues_without_a_purged_value_which_runs_alone_when_restore
     control.broker.publish([Outgoing(queue=GATHERED, message=value(1, "b.work-a.collect"))])
     queues.purge(control, GATHERED)
     (last,) = queues.peek(control, GATHERED)
-    assert [slot.content_type for slot in arrive(control, last) or ()] == [
+    assert [slot.message.content_type for slot in arrive(control, last) or ()] == [
         "application/json",
         ABSENT,
     ]
@@ -179,7 +179,9 @@ def test_a_gather_continues_without_a_purged_value_which_runs_alone_when_restore
 @pytest.mark.parametrize("for_good", [False, True])
 @pytest.mark.parametrize("delay", [0.0, 3600.0])
 def test_a_removed_message_is_cancelled(control: Control, for_good: bool, delay: float) -> None:
-    first, second = calls.send(control, set_up(control, network()), ONE * 2, delay=delay)
+    first, second = calls.send(
+        control, set_up(control, network()), ONE * 2, SendOptions(delay=delay)
+    )
     queues.remove(control, WORK, [second], for_good=for_good)
     assert end_of(control, second) == ("cancelled", "purged")
     assert RecordedCall(first).poll(control) is None
@@ -228,7 +230,7 @@ def test_a_handle_follows_its_failed_call_when_it_runs_again(
 
 def test_a_handle_waits_for_a_call_whose_processor_was_renamed(control: Control) -> None:
     socket = set_up(control, network())
-    ids = calls.send(control, socket, ONE, delay=3600)
+    ids = calls.send(control, socket, ONE, SendOptions(delay=3600))
     handle = Handle(open_session(control), pending_of(socket, ids), socket)
     renaming.rename_processor(control, "n/b", "c")
     with pytest.raises(TimedOut, match="delayed until"):
@@ -248,9 +250,9 @@ def test_a_canvas_fails_when_a_step_is_cancelled_that_no_worker_receives(control
 def test_the_key_of_a_cancelled_canvas_is_refused(control: Control) -> None:
     set_up(control, network())
     program = Pipeline(steps=(Step(socket="b.work"),))
-    cancellations.cancel(control, canvases.send(control, program, ONE, key="k")[0])
+    cancellations.cancel(control, canvases.send(control, program, ONE, SendOptions(key="k"))[0])
     with pytest.raises(Refused, match="which was cancelled"):
-        canvases.send(control, program, ONE, key="k")
+        canvases.send(control, program, ONE, SendOptions(key="k"))
 
 
 def test_a_message_that_returns_unnoticed_runs(control: Control) -> None:
@@ -308,14 +310,14 @@ def test_waiting_ends_when_nothing_is_queued_or_on_record(control: Control) -> N
 
 def test_a_key_is_refused_after_a_cancellation_and_free_after_a_purge(control: Control) -> None:
     socket = set_up(control, network())
-    (purged,) = calls.send(control, socket, ONE, key="purged")
+    (purged,) = calls.send(control, socket, ONE, SendOptions(key="purged"))
     queues.purge(control, WORK)
-    assert calls.send(control, socket, ONE, key="purged") == [purged]
+    assert calls.send(control, socket, ONE, SendOptions(key="purged")) == [purged]
     assert end_of(control, purged) == ("queued", "")
-    (cancelled,) = calls.send(control, socket, ONE, key="cancelled", delay=3600)
+    (cancelled,) = calls.send(control, socket, ONE, SendOptions(key="cancelled", delay=3600))
     cancellations.cancel(control, cancelled)
     with pytest.raises(Refused, match=f"the key belongs to call {cancelled}, which was cancelled"):
-        calls.send(control, socket, ONE, key="cancelled")
+        calls.send(control, socket, ONE, SendOptions(key="cancelled"))
 
 
 def test_waiting_values_follow_their_plug_and_others_are_not_used(store: Store) -> None:
@@ -355,7 +357,7 @@ def test_accounts_have_the_rights_to_end_and_reopen_calls(
             (canvas,) = canvases.send(
                 owner, Parallel(branches=(Step(socket="b.work"),), keep=True), ONE
             )
-            (keyed,) = calls.send(owner, socket, ONE, key=role)
+            (keyed,) = calls.send(owner, socket, ONE, SendOptions(key=role))
             values = [
                 stores.message(
                     f"{role}{n}", plug="b.work-a.collect", gathers=(Gather("a.split", role, n, 2),)
@@ -373,7 +375,7 @@ def test_accounts_have_the_rights_to_end_and_reopen_calls(
             )
         arrive(owner, value(0, "b.work-a.collect"))
         with team.store("unrun_developer") as store:
-            calls.send(replace(opened, store=store), socket, ONE, key=Role.ADMIN)
+            calls.send(replace(opened, store=store), socket, ONE, SendOptions(key=Role.ADMIN))
             assert end_of(owner, keyed) == ("queued", "")
             apply(store, network(structs.replace(SCATTER, argument="a")))
             assert end_of(owner, "v0") == ("cancelled", "removed")

@@ -18,6 +18,7 @@ from flowctl.broker.connect import open_broker
 from flowctl.broker.replies import reply_message
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Answer
+from flowctl.model.calls.values import Value
 from flowctl.model.ids import new_id
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
@@ -274,7 +275,9 @@ def shop(store: Store, tmp_path: Path) -> Iterator[str]:
                 store.traffic.commit([finished(message.id, result=body)])
             if message.reply_to:
                 done = CallStatus.FINISHED
-                answer = Answer(id=message.id, socket="price.total", status=done, body=body)
+                answer = Answer(
+                    id=message.id, socket="price.total", status=done, result=Value(body)
+                )
                 broker.tell([reply_message(message, answer)])
 
     queue = f"{name}.price.total"

@@ -17,7 +17,7 @@ from msgspec import structs
 
 from agentd.worker.call import routing
 from agentd.worker.call.active_call import ActiveCall
-from agentd.worker.call.routing import CallEnd, CallOutput, Route
+from agentd.worker.call.routing import CallEnd, Route
 from flowctl import decoding
 from flowctl.model.calls.canvas import (
     BOUND,
@@ -30,13 +30,13 @@ from flowctl.model.calls.canvas import (
     read_pointer,
 )
 from flowctl.model.calls.commits import Finished
-from flowctl.model.calls.messages import Failure, Message
+from flowctl.model.calls.messages import Failure, Message, run_attributes
+from flowctl.model.calls.values import JSON, Value
 from flowctl.model.networks.flow import Argument
 from flowctl.model.networks.naming import socket_queue
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.recipe.syntax.expression import read
 
-_JSON = "application/json"
 NOT_PASSED = Failure(type="rejected", message="the gate did not let it pass")
 
 
@@ -62,7 +62,7 @@ def _settled(
     if route.processor.spec.type is ProcessorType.GATE and not (outcome.failure or outcome.routes):
         outcome = structs.replace(outcome, failure=NOT_PASSED)
     if outcome.scatter:
-        outcome = structs.replace(outcome, result=_list(outcome.outputs or []), content_type=_JSON)
+        outcome = structs.replace(outcome, result=_list(outcome.outputs or []))
     finished = routing.settle(_alone(route), message, outcome, received_at, jitter)
     return _step(finished, message)
 
@@ -99,13 +99,12 @@ def _launched(route: Route, message: Message, outcome: CallEnd, received_at: dat
         reply_to=message.reply_to,
         gathers=message.gathers if outcome.gathers is None else outcome.gathers,
         hops=message.hops,
-        traceparent=message.traceparent,
-        due=message.due,
+        **run_attributes(message),
     )
     call = routing.waiting(route, message, received_at=received_at)
     return Finished(
         call=structs.replace(call, started_at=outcome.started_at),
-        launch=Launch(canvas=canvas, body=outcome.result, content_type=outcome.content_type),
+        launch=Launch(canvas=canvas, input=outcome.result),
     )
 
 
@@ -134,13 +133,13 @@ def _step(finished: Finished, message: Message) -> Finished:
     return finished
 
 
-def _list(outputs: Sequence[CallOutput]) -> bytes:
+def _list(outputs: Sequence[Value]) -> Value:
     """Return the values of a generator as one list, since a step has one result."""
-    return b"[" + b",".join(_json(output) for output in outputs) + b"]"
+    return Value(b"[" + b",".join(_json(output) for output in outputs) + b"]")
 
 
-def _json(output: CallOutput) -> bytes:
-    is_json = output.content_type == _JSON
+def _json(output: Value) -> bytes:
+    is_json = output.content_type == JSON
     return output.body if is_json else msgspec.json.encode(output.body.decode(errors="replace"))
 
 
@@ -149,15 +148,15 @@ def bind(item: ActiveCall, arguments: Sequence[Argument]) -> None:
 
     The input fills the first parameter without a value; if there is none it is dropped.
     """
-    if item.message.content_type != BOUND or item.content_type != BOUND:
+    if item.message.content_type != BOUND or item.input.content_type != BOUND:
         return
-    given = decoding.decode(item.body, _Bound)
+    given = decoding.decode(item.input.body, _Bound)
     names = [argument.name for argument in arguments if argument.kind in _FILLED]
     values = dict(zip(names, given.args, strict=False)) | given.named
     free = [name for name in names if name not in values]
     if free and not given.args:
         values[free[0]] = given.input
-    item.body, item.content_type, item.named = msgspec.json.encode(values), _JSON, True
+    item.input, item.named = Value(msgspec.json.encode(values)), True
 
 
 _FILLED = ("POSITIONAL_ONLY", "POSITIONAL_OR_KEYWORD", "KEYWORD_ONLY")

@@ -18,9 +18,8 @@ from flowctl.errors import Malformed
 from flowctl.model.calls.joining import Arrival, Slot, needs, takes
 from flowctl.model.calls.messages import Gather, Message
 from flowctl.model.calls.plug_messages import ABSENT, find_scatter, gather_key
+from flowctl.model.calls.values import JSON, Value
 from flowctl.model.networks.flow import Argument, JoinMode
-
-JSON = "application/json"
 
 
 def is_join(item: ActiveCall) -> bool:
@@ -85,21 +84,23 @@ def _check_names(item: ActiveCall, names: Sequence[str], arguments: Sequence[Arg
 def complete(item: ActiveCall, slots: Sequence[Slot]) -> None:
     """Set the input of the call to the values of its completed join."""
     waits, gathers = item.route.waits, _gathers(item)
-    present = [slot for slot in slots if slot.content_type != ABSENT]
-    present = [slot for slot in present if not waits or slot.argument in waits]
+    present = [slot for slot in slots if slot.message.content_type != ABSENT]
+    values = [
+        (slot.argument, slot.message) for slot in present if not waits or slot.argument in waits
+    ]
     item.joined += tuple(_waited_for(item, slots))
     item.named = not (waits or gathers)
-    item.content_type = JSON
     if gathers:
         item.gathers = _outer(item)
-    if any(slot.content_type != JSON for slot in present):
-        sizes = [(slot.argument, slot.content_type, len(slot.message.body)) for slot in present]
-        item.parts, item.body = tuple(sizes), b"".join(slot.message.body for slot in present)
+    if any(value.content_type != JSON for _, value in values):
+        item.parts = tuple((name, value.content_type, len(value.body)) for name, value in values)
+        body = b"".join(value.body for _, value in values)
     elif item.named:
-        pairs = [msgspec.json.encode(slot.argument) + b":" + slot.message.body for slot in present]
-        item.body = b"{" + b",".join(pairs) + b"}"
+        pairs = [msgspec.json.encode(name) + b":" + value.body for name, value in values]
+        body = b"{" + b",".join(pairs) + b"}"
     else:
-        item.body = b"[" + b",".join(slot.message.body for slot in present) + b"]"
+        body = b"[" + b",".join(value.body for _, value in values) + b"]"
+    item.input = Value(body)
 
 
 def _waited_for(item: ActiveCall, slots: Sequence[Slot]) -> Iterator[Message]:
@@ -129,7 +130,6 @@ def _slot(item: ActiveCall, key: str, argument: str) -> Slot:
         key=key,
         argument=argument,
         message=item.message,
-        content_type=item.message.content_type,
     )
 
 

@@ -17,7 +17,6 @@ from typing import Any
 import msgspec
 
 from agentd.worker.call.retries import next_attempt
-from flowctl.broker.properties import check_body
 from flowctl.errors import TooLarge
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.commits import Finished
@@ -30,6 +29,7 @@ from flowctl.model.calls.plug_messages import (
     failure_document,
     substitute,
 )
+from flowctl.model.calls.values import NULL, Value, check_size
 from flowctl.model.networks.flow import Plug, PlugKind, Processor, Socket
 from flowctl.model.networks.naming import dead_queue, named_target
 from flowctl.model.networks.nodes import UNMATCHED, ProcessorType
@@ -38,11 +38,9 @@ from flowctl.model.states import CallStatus
 MAX_HOPS = 1000
 
 
-class CallOutput(msgspec.Struct):
+class CallOutput(Value, frozen=True):
     """One value that a call sends; only to the plug `plug` if that is set."""
 
-    body: bytes
-    content_type: str = "application/json"
     plug: str | None = None
 
 
@@ -52,8 +50,7 @@ class CallEnd(msgspec.Struct):
     started_at: datetime
     finished_at: datetime
     duration: float
-    result: bytes = b"null"
-    content_type: str = "application/json"
+    result: Value = NULL
     outputs: list[CallOutput] | None = None
     """Yielded values and those written to `plugs`; None: the result itself is sent."""
     scatter: bool = False
@@ -120,7 +117,7 @@ def _too_large(outgoing: Sequence[Outgoing]) -> Failure | None:
     """Return a failure for a call whose outputs exceed the size limit of every broker."""
     try:
         for message in outgoing:
-            check_body(message.message.body)
+            check_size(message.message)
     except TooLarge as error:
         return Failure(type="TooLarge", message=f"{error}: {error.remedy}")
     return None
@@ -146,7 +143,6 @@ def _succeeded(route: Route, message: Message, outcome: CallEnd, received_at: da
     return Finished(
         call=call,
         result=outcome.result,
-        content_type=outcome.content_type,
         outgoing=tuple(sent),
         record=route.processor.spec.track == "all",
     )
@@ -155,7 +151,7 @@ def _succeeded(route: Route, message: Message, outcome: CallEnd, received_at: da
 def _outputs(route: Route, message: Message, outcome: CallEnd) -> list[Outgoing]:
     outputs = outcome.outputs
     if outputs is None:
-        outputs = [CallOutput(outcome.result, outcome.content_type)]
+        outputs = [CallOutput(outcome.result.body, outcome.result.content_type)]
     sent = _send(route, message, outputs, outcome)
     used = {item.message.plug for item in sent}
     gathers = _inherited(message, outcome)
@@ -186,14 +182,8 @@ def _send(
             if outcome.scatter:
                 place = Gather(source.name, message.id, index, len(mine), source.id)
                 gathers = (*gathers, place)
-            sent.append(
-                Outgoing(
-                    queue=plug.queue,
-                    message=child_message(
-                        plug, message, index, output.body, output.content_type, gathers
-                    ),
-                )
-            )
+            child = child_message(plug, message, index, output, gathers)
+            sent.append(Outgoing(queue=plug.queue, message=child))
     return sent
 
 
@@ -244,12 +234,9 @@ def _failed(route: Route, message: Message, outcome: CallEnd, received_at: datet
     is_dead = all(plug.network != route.network for plug in plugs)
     # Such a call can be retried and fail again, and each report needs a separate ID.
     number = int(outcome.finished_at.timestamp() * 1e6) if is_dead else 0
-    document = msgspec.json.encode(failure)
+    document = Value(msgspec.json.encode(failure))
     sent = [
-        Outgoing(
-            queue=plug.queue,
-            message=child_message(plug, message, number, document, "application/json", gathers),
-        )
+        Outgoing(queue=plug.queue, message=child_message(plug, message, number, document, gathers))
         for plug in plugs
     ]
     sent += _absent(route, message, gathers, set())
@@ -325,7 +312,7 @@ def _call(
         outputs,
         outcome.failure if outcome else None,
         outcome.printed if outcome else "",
-        len(outcome.result) if outcome and not outcome.failure else 0,
+        len(outcome.result.body) if outcome and not outcome.failure else 0,
         message.replays,
     )
 

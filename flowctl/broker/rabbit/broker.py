@@ -37,7 +37,8 @@ from flowctl.config.settings import redact
 from flowctl.errors import BrokerDenied, BrokerUnavailable, PublishFailed, QueueMismatch
 from flowctl.model.calls.held_messages import HeldMessages
 from flowctl.model.calls.messages import Message, Outgoing
-from flowctl.model.ids import CallId, RunId, new_id
+from flowctl.model.calls.values import Value
+from flowctl.model.ids import CallId, new_id
 
 ANSWER = 15.0
 """Timeout of an administrative request in seconds."""
@@ -175,8 +176,7 @@ class RabbitBroker:
         The server reveals it only inside messages, so one is sent to a missing queue and comes back.
         """
         if not self._publisher.reply_address:
-            id_ = new_id()
-            asked = Message(id=CallId(id_), run_id=RunId(id_), body=b"", reply_to=ADDRESS)
+            asked = Message.first(CallId(new_id()), Value(b""), reply_to=ADDRESS)
             with suppress(PublishFailed, BrokerUnavailable, BrokerDenied):
                 self.publish(
                     [Outgoing(queue=f"{network}.{NOWHERE}", message=asked)], timeout=LOOKUP

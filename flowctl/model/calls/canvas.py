@@ -13,9 +13,18 @@ from typing import Annotated, Union
 from msgspec import Struct
 
 from flowctl.model.calls.calls import Answer
-from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing
+from flowctl.model.calls.messages import (
+    Failure,
+    Gather,
+    Message,
+    Outgoing,
+    RunAttributes,
+    SendOptions,
+    run_attributes,
+)
+from flowctl.model.calls.values import NULL, Value
 from flowctl.model.declarations import CommandOption, RecipeKey
-from flowctl.model.ids import CallId, RunId, descendant_id
+from flowctl.model.ids import CallId, descendant_id
 from flowctl.model.states import CallStatus
 
 Path = tuple[int, ...]
@@ -170,8 +179,8 @@ def place_id(canvas: CallId, path: Path) -> CallId:
     return CallId(descendant_id(canvas, "canvas", canvas, path_text(path))) if path else canvas
 
 
-class Canvas(Struct, frozen=True, kw_only=True):
-    """A canvas in progress."""
+class Canvas(RunAttributes, frozen=True, kw_only=True):
+    """A canvas in progress, with the attributes that its steps inherit."""
 
     id: CallId
     """Also the ID of the call that represents the canvas."""
@@ -189,8 +198,11 @@ class Canvas(Struct, frozen=True, kw_only=True):
     """The recipient of a reply with the outcome."""
     gathers: tuple[Gather, ...] = ()
     hops: int = 0
-    traceparent: str = ""
-    due: str = ""
+
+    def message(self, path: Path = ()) -> Message:
+        """Return a message for the call that represents the canvas, or a pattern in it: the parent of its steps."""
+        options = SendOptions(run_id=self.run_id, **run_attributes(self))
+        return Message.first(place_id(self.id, path), NULL, options, reply_to=self.reply_to)
 
 
 class Follow(dict[CallId, tuple[Outgoing, ...]]):
@@ -210,27 +222,19 @@ class Launch(Struct, frozen=True, kw_only=True):
     """A canvas that starts, and its input."""
 
     canvas: Canvas
-    body: bytes
-    content_type: str = "application/json"
+    input: Value
 
 
-def answer_of(canvas: Canvas, body: bytes, content_type: str) -> tuple[Message, Answer]:
+def answer_of(canvas: Canvas, result: Value) -> tuple[Message, Answer]:
     """Return the reply for a canvas that succeeded."""
-    answer = Answer(
-        id=canvas.id, socket=canvas.name, status=CallStatus.FINISHED,
-        content_type=content_type, body=body,
-    )  # fmt: skip
-    return _asked(canvas), answer
+    answer = Answer(id=canvas.id, socket=canvas.name, status=CallStatus.FINISHED, result=result)
+    return canvas.message(), answer
 
 
 def complaint_of(canvas: Canvas, failure: Failure) -> tuple[Message, Answer]:
     """Return the reply for a canvas that failed."""
     answer = Answer(id=canvas.id, socket=canvas.name, status=CallStatus.FAILED, failure=failure)
-    return _asked(canvas), answer
-
-
-def _asked(canvas: Canvas) -> Message:
-    return Message(id=canvas.id, run_id=RunId(canvas.run_id), body=b"", reply_to=canvas.reply_to)
+    return canvas.message(), answer
 
 
 def children(node: Node) -> tuple[Node, ...]:

@@ -6,8 +6,8 @@ import base64
 
 from msgspec import Struct
 
-MOST_INPUT = 64 * 1024
-"""Maximum size of a recorded input in bytes; calls with a larger one cannot be repeated."""
+from flowctl.model.calls.values import MAX_RECORDED_INPUT, Value
+
 ARGUMENTS = "application/x-flowctl-arguments"
 """Content type of a JSON object of keyword arguments; the socket runs with them, without a join."""
 
@@ -22,38 +22,32 @@ class StoredInput(Struct, frozen=True):
     """The content type, with a mark if the text is base64; empty if no input is recorded."""
 
 
-class Input(Struct, frozen=True, kw_only=True):
-    """The input of a call."""
-
-    content_type: str
-    body: bytes
-
-
-def keep(content_type: str, body: bytes) -> StoredInput:
+def keep(value: Value) -> StoredInput:
     """Return an input as it is recorded; empty if it is too large.
 
-    >>> keep("application/json", b"[1]")
+    >>> keep(Value(b"[1]"))
     StoredInput(text='[1]', type='application/json')
     """
-    if len(body) > MOST_INPUT:
+    body = value.body
+    if len(body) > MAX_RECORDED_INPUT:
         return StoredInput()
     if 0 not in body:  # Postgres cannot store NUL in text
         try:
-            return StoredInput(body.decode(), content_type)
+            return StoredInput(body.decode(), value.content_type)
         except UnicodeDecodeError:
             pass
-    return StoredInput(base64.b64encode(body).decode(), _BASE64 + content_type)
+    return StoredInput(base64.b64encode(body).decode(), _BASE64 + value.content_type)
 
 
-def restore(text: str, kept_type: str) -> Input | None:
+def restore(text: str, kept_type: str) -> Value | None:
     """Return the recorded input, or None if there is none.
 
-    >>> kept = keep("text/plain", b"\\xff")
+    >>> kept = keep(Value(b"\\xff", "text/plain"))
     >>> restore(kept.text, kept.type).body
     b'\\xff'
     """
     if not kept_type:
         return None
     if kept_type.startswith(_BASE64):
-        return Input(content_type=kept_type.removeprefix(_BASE64), body=base64.b64decode(text))
-    return Input(content_type=kept_type, body=text.encode())
+        return Value(base64.b64decode(text), kept_type.removeprefix(_BASE64))
+    return Value(text.encode(), kept_type)

@@ -41,7 +41,6 @@ class Slot(Struct, frozen=True, kw_only=True):
     argument: str
     """A parameter's name, or the index in a gather."""
     message: Message
-    content_type: str = "application/json"
 
 
 class Arrival(Struct, frozen=True, kw_only=True):

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
 from datetime import datetime
+from operator import attrgetter
+from typing import Any
 
 from msgspec import Struct, structs
 
+from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
-
-MOST_SENT = 16 * 1024 * 1024
-"""Maximum size of the body of a message in bytes; RabbitMQ 4 refuses larger ones by default."""
 
 BROKER_REASONS = ("expired", "delivery_limit", "maxlen")
 """The reasons of dead letters that a broker makes: a `ttl`, and limits that a policy of RabbitMQ sets."""
@@ -17,11 +18,9 @@ PURGED, REMOVED = "purged", "removed"
 """Why a call is cancelled whose message a user removed, or whose socket or plug."""
 
 
-class Payload(Struct, frozen=True, kw_only=True):
+class Payload(Value, frozen=True, kw_only=True):
     """The input of a call."""
 
-    body: bytes
-    content_type: str = "application/json"
     argument: str = ""
     """The argument that it fills; empty means the whole input."""
 
@@ -56,18 +55,40 @@ class Gather(Struct, frozen=True, array_like=True):
     """The ID of the socket, which a renaming keeps; empty in messages of earlier releases."""
 
 
-class Message(Struct, frozen=True, kw_only=True):
-    """A message in a queue: its body and properties.
+class RunAttributes(Struct, frozen=True, kw_only=True):
+    """The fields of `Message` that a sender sets and all later messages of the run inherit."""
+
+    traceparent: str = ""
+    due: str = ""
+
+
+class SendOptions(RunAttributes, frozen=True, kw_only=True):
+    """The options of a send. One that has the name of a field of `Message` sets that field."""
+
+    key: str = ""
+    """The idempotency key: all sends with it run the function once while the call is on record."""
+    delay: float = 0.0
+    """Seconds for which the messages wait as timers."""
+    run_id: str = ""
+    """The run of the messages; empty if each starts a new one."""
+    scheduled: bool = False
+    replays: str = ""
+
+
+DEFAULT_OPTIONS = SendOptions()
+
+
+class Message(Value, frozen=True, kw_only=True):
+    """A value in a queue, with its attributes. Create one with `first`, `child` or `reply`.
 
     The body is the JSON value itself (or bytes, by content type); everything else is in AMQP
-    properties and headers, so that any AMQP client can read and write it.
+    properties and headers, so that any AMQP client can read and write it. The headers and the stored
+    JSON are derived from these fields, so their names cannot change.
     """
 
     id: CallId
     """The call that this message starts."""
     run_id: RunId
-    body: bytes
-    content_type: str = "application/json"
     parent: str = ""
     """The call that sent this output; empty for messages from clients and schedules."""
     plug: str = ""
@@ -86,6 +107,7 @@ class Message(Struct, frozen=True, kw_only=True):
     keyed: bool = False
     """The sender gave an idempotency key: the function runs once for all messages with it."""
     traceparent: str = ""
+    """The trace that the run belongs to: the W3C header of this name."""
     sent_at: datetime | None = None
     due: str = ""
     """The due time of a scheduled run, as ISO text in the time zone of its schedule."""
@@ -101,6 +123,94 @@ class Message(Struct, frozen=True, kw_only=True):
     """String headers of other programs, unchanged."""
     delayed_until: datetime | None = None
     """Only in listings of a queue: the due time of a delayed message."""
+
+    @staticmethod
+    def first(
+        call_id: CallId,
+        value: Value,
+        options: SendOptions = DEFAULT_OPTIONS,
+        *,
+        sent_at: datetime | None = None,
+        argument: str = "",
+        together: str = "",
+        reply_to: str = "",
+    ) -> Message:
+        """Return a message that comes from a sender, not from a call."""
+        message = Message(
+            value.body,
+            value.content_type,
+            id=call_id,
+            run_id=RunId(options.run_id or call_id),
+            argument=argument,
+            together=together,
+            reply_to=reply_to,
+            keyed=bool(options.key),
+            sent_at=sent_at,
+        )
+        attributes = _sender_attributes(options)
+        return structs.replace(message, **attributes) if attributes else message
+
+    def child(
+        self,
+        call_id: CallId,
+        value: Value,
+        *,
+        plug: str = "",
+        argument: str = "",
+        hops: int | None = None,
+        gathers: tuple[Gather, ...] = (),
+        canvas: str = "",
+        sent_at: datetime | None = None,
+    ) -> Message:
+        """Return a message that the call of this one sends, with its run and its `RunAttributes`.
+
+        By default it is one hop further.
+        """
+        message = Message(
+            value.body,
+            value.content_type,
+            id=call_id,
+            run_id=self.run_id,
+            parent=self.id,
+            plug=plug,
+            argument=argument,
+            hops=self.hops + 1 if hops is None else hops,
+            gathers=gathers,
+            canvas=canvas,
+            sent_at=sent_at,
+        )
+        attributes = run_attributes(self)
+        return structs.replace(message, **attributes) if attributes else message
+
+    def reply(self, value: Value, headers: dict[str, str]) -> Message:
+        """Return the message for the `reply_to` address; it starts no call, so it only names call and trace."""
+        return Message(
+            value.body,
+            value.content_type,
+            id=self.id,
+            run_id=self.run_id,
+            traceparent=self.traceparent,
+            extra=headers,
+        )
+
+
+def _attribute_reader(names: Sequence[str]) -> Callable[[Message | RunAttributes], dict[str, Any]]:
+    """Return a function that reads attributes as keyword arguments; none if all have their defaults."""
+    get = attrgetter(*names)
+    defaults = get(DEFAULT_OPTIONS)
+
+    def read(source: Message | RunAttributes) -> dict[str, Any]:
+        values = get(source)
+        return {} if values == defaults else dict(zip(names, values, strict=True))
+
+    return read
+
+
+run_attributes = _attribute_reader(RunAttributes.__struct_fields__)
+"""Return the `RunAttributes` of a message, a canvas or the options of a send as keyword arguments."""
+_sender_attributes = _attribute_reader(
+    sorted({*SendOptions.__struct_fields__} & {*Message.__struct_fields__} - {"run_id"})
+)
 
 
 class Outgoing(Struct, frozen=True, kw_only=True):

@@ -8,6 +8,7 @@ import msgspec
 
 from flowctl import decoding
 from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing
+from flowctl.model.calls.values import JSON, MAX_RECORDED_INPUT, Value
 from flowctl.model.ids import CallId, child_call_id
 from flowctl.model.networks.flow import Plug
 from flowctl.model.networks.naming import leaves_network
@@ -17,34 +18,22 @@ ABSENT = "application/x-flowctl-absent"
 SKIPPED = Failure(
     type="skipped", message="no value for this position; the gather completes without it"
 )
-_MAX_INPUT = 64 * 1024
-"""Bytes of input included in a failure."""
+_ABSENCE = Value(b"null", ABSENT)
 
 
 def child_message(
-    plug: Plug,
-    message: Message,
-    index: int,
-    body: bytes,
-    content_type: str,
-    gathers: tuple[Gather, ...],
+    plug: Plug, message: Message, index: int, value: Value, gathers: tuple[Gather, ...]
 ) -> Message:
     """Return output number `index` that the call of `message` sends over a plug."""
     # Another network could have a plug, or a generator, of the same name.
     is_link = leaves_network(plug.spec)
     name = f"{plug.network}/{plug.name}" if is_link else plug.name
-    return Message(
-        id=child_call_id(message.id, name, index),
-        run_id=message.run_id,
-        body=body,
-        content_type=content_type,
-        parent=message.id,
+    return message.child(
+        child_call_id(message.id, name, index),
+        value,
         plug=plug.name,
         argument=plug.spec.argument,
-        hops=message.hops + 1,
         gathers=() if is_link else gathers,
-        traceparent=message.traceparent,
-        due=message.due,
     )
 
 
@@ -55,9 +44,7 @@ def absences(
     if not gathers:
         return []
     return [
-        Outgoing(
-            queue=plug.queue, message=child_message(plug, message, 0, b"null", ABSENT, gathers)
-        )
+        Outgoing(queue=plug.queue, message=child_message(plug, message, 0, _ABSENCE, gathers))
         for plug in plugs
     ]
 
@@ -69,17 +56,12 @@ def substitute_id(call_id: CallId) -> CallId:
 
 def substitute(message: Message) -> Message:
     """Return the absence that takes the position of a value which ended before it entered its gather."""
-    return Message(
-        id=substitute_id(message.id),
-        run_id=message.run_id,
-        body=b"null",
-        content_type=ABSENT,
-        parent=message.id,
+    return message.child(
+        substitute_id(message.id),
+        _ABSENCE,
         plug=message.plug,
         hops=message.hops,
         gathers=message.gathers,
-        traceparent=message.traceparent,
-        due=message.due,
     )
 
 
@@ -104,7 +86,7 @@ def gather_key(message: Message, scatter: Gather) -> str:
 def failure_document(failure: Failure, message: Message, socket: str, worker: str) -> Failure:
     """Return a failure with its call and input, as it is recorded and sent over error plugs."""
     value: object = None
-    if len(message.body) <= _MAX_INPUT and message.content_type == "application/json":
+    if len(message.body) <= MAX_RECORDED_INPUT and message.content_type == JSON:
         try:
             value = decoding.json_value(message.body)
         except msgspec.DecodeError:

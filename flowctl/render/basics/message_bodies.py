@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
+from flowctl.model.calls.values import Value
 from flowctl.text.formatting import printable
 
 MOST = 64 * 1024
@@ -11,27 +12,27 @@ MOST = 64 * 1024
 _ROW = 16
 
 
-def pretty(body: bytes, content_type: str = "application/json", *, most: int = MOST) -> str:
+def pretty(value: Value, *, most: int = MOST) -> str:
     """Return a body as lines; a long body is cut and ends with the number of omitted bytes.
 
-    >>> print(pretty(b'{"a":[1,2]}'))
+    >>> print(pretty(Value(b'{"a":[1,2]}')))
     {
       "a": [
         1,
         2
       ]
     }
-    >>> print(pretty(b"caf\\xc3\\xa9", "text/plain"))
+    >>> print(pretty(Value(b"caf\\xc3\\xa9", "text/plain")))
     café
-    >>> print(pretty(bytes(range(4)), "application/octet-stream"))
+    >>> print(pretty(Value(bytes(range(4)), "application/octet-stream")))
     00000000  00 01 02 03                                      |....|
     """
-    shown, left = body[:most], len(body) - most
+    shown, left = value.body[:most], len(value.body) - most
     more = f"\n... {left:,} bytes more" if left > 0 else ""
     text = _text(shown, whole=left <= 0)
     if text is None:
         return hex_dump(shown) + more
-    if left <= 0 and not content_type.startswith("text/"):
+    if left <= 0 and not value.content_type.startswith("text/"):
         text = _indented(text)
     return "\n".join(printable(line.expandtabs(4)) for line in text.split("\n")) + more
 

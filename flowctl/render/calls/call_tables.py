@@ -17,6 +17,7 @@ from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.canvas import BOUND, FAILURE
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Message
+from flowctl.model.calls.values import JSON, Value
 from flowctl.model.states import ACTIVE, CallStatus
 from flowctl.model.summaries import CallRecords, RunRow
 from flowctl.render.basics.table import Field, Sheet, Table, attributes, build, builtin
@@ -35,7 +36,7 @@ from flowctl.text.formatting import (
 from flowctl.text.terminal_text import settled
 
 _PREVIEW = 48
-_JSON = frozenset({"application/json", ARGUMENTS, BOUND, FAILURE})
+_JSON = frozenset({JSON, ARGUMENTS, BOUND, FAILURE})
 """Content types whose bodies are JSON; some are specific to flowctl, such as named arguments."""
 
 
@@ -140,7 +141,7 @@ def calls(
 def _result_field(results: Mapping[str, Result]) -> Field:
     def value(call: Call) -> Any:
         result = results.get(call.id)
-        return None if result is None else body_value(result.content_type, result.body)
+        return None if result is None else body_value(result)
 
     return Field("result", value, _value)
 
@@ -206,15 +207,17 @@ def call_end(call: Call) -> datetime | None:
     return call.finished_at or call.started_at
 
 
-def body_text(content_type: str, body: bytes, limit: int = _PREVIEW) -> str:
+def body_text(value: Value, limit: int = _PREVIEW) -> str:
     """Return the beginning of a body as one line of text."""
+    body, content_type = value.body, value.content_type
     if content_type not in _JSON and not content_type.startswith("text/"):
         return f"<{size(len(body))} of {content_type}>"
     return printable(one_line(body[: limit * 4].decode(errors="replace"), limit))
 
 
-def body_value(content_type: str, body: bytes) -> Any:
+def body_value(value: Value) -> Any:
     """Return a body as a JSON value: the value itself, text (also if it is too deep), or base64 for bytes."""
+    body, content_type = value.body, value.content_type
     if content_type in _JSON:
         try:
             is_deep = decoding.depth(body) > decoding.MAX_DEPTH
@@ -249,19 +252,18 @@ def messages(values: Sequence[Message], now: datetime, *, is_page: bool = False)
     has_due_times = not is_page and any(message.delayed_until for message in values)
     fields = MESSAGES if has_due_times else _UNDELAYED
     table = build("messages", fields, values, now, name=lambda message: str(message.id))
-    body = Field("body", lambda message: body_text(message.content_type, message.body))
+    body = Field("body", body_text)
     return Table(
         kind="messages",
         columns=(*table.columns, body.column),
         rows=tuple(
-            (*row, body_text(message.content_type, message.body))
-            for row, message in zip(table.rows, values, strict=True)
+            (*row, body_text(message)) for row, message in zip(table.rows, values, strict=True)
         ),
         items=tuple(
             item
             | {
                 "content_type": message.content_type,
-                "body": body_value(message.content_type, message.body),
+                "body": body_value(message),
             }
             for item, message in zip(table.items, values, strict=True)
         ),
@@ -287,9 +289,9 @@ def record_document(records: CallRecords) -> dict[str, Any]:
     document: dict[str, Any] = builtin(records.call)
     given, result = records.given, records.result
     if result:
-        document["result"] = body_value(result.content_type, result.body)
+        document["result"] = body_value(result)
     if given:
-        document["input"] = body_value(given.content_type, given.body)
+        document["input"] = body_value(given)
     return document
 
 
@@ -302,9 +304,9 @@ def call_sheet(records: CallRecords, now: datetime, *, waits: str = "") -> Sheet
     if call.output:
         texts.append(("Output", settled(call.output)))
     if given:
-        texts.append(("Input", body_text(given.content_type, given.body, 400)))
+        texts.append(("Input", body_text(given, 400)))
     if result:
-        texts.append(("Result", body_text(result.content_type, result.body, 400)))
+        texts.append(("Result", body_text(result, 400)))
     document = record_document(records)
     if waits:
         document["waits"] = waits

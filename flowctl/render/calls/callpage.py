@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from datetime import datetime
 
 from flowctl.model.calls.calls import Call, Result
-from flowctl.model.calls.inputs import ARGUMENTS, Input
+from flowctl.model.calls.values import Value
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.model.summaries import CallRecords
 from flowctl.render.basics.lines import EMPTY, Line, line
@@ -85,15 +85,14 @@ def _times(call: Call) -> Iterator[Line]:
         before = at
 
 
-def _given(given: Input | None, status: CallStatus) -> Iterator[Line]:
+def _given(given: Value | None, status: CallStatus) -> Iterator[Line]:
     if given is None:
         why = "recorded when the call ends"
         if status in TERMINAL:
             why = "not recorded: larger than 64 KiB, or tracking is off"
         yield line((f"  {why}", Tone.DIM))
         return
-    kind = "application/json" if given.content_type == ARGUMENTS else given.content_type
-    yield from _body(given.body, kind)
+    yield from _body(given)
 
 
 def _result(result: Result | None, status: CallStatus) -> Iterator[Line]:
@@ -101,11 +100,11 @@ def _result(result: Result | None, status: CallStatus) -> Iterator[Line]:
         why = "not recorded" if status in TERMINAL else "recorded when the call ends"
         yield line((f"  {why}", Tone.DIM))
     else:
-        yield from _body(result.body, result.content_type)
+        yield from _body(result)
 
 
-def _body(body: bytes, content_type: str) -> Iterator[Line]:
-    shown = pretty(body, content_type)
+def _body(value: Value) -> Iterator[Line]:
+    shown = pretty(value)
     yield from (line("  ", row) for row in shown.splitlines() or ["(empty)"])
 
 

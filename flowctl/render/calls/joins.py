@@ -35,7 +35,7 @@ VALUES = (
     Field("call", lambda slot: slot.message.id, lambda value, _now: str(value)[:12]),
     Field("run", lambda slot: slot.message.run_id, lambda value, _now: str(value)[:12]),
     Field("plug", lambda slot: slot.message.plug),
-    Field("value", lambda slot: body_text(slot.content_type, slot.message.body)),
+    Field("value", lambda slot: body_text(slot.message)),
 )
 
 
@@ -46,7 +46,7 @@ def join_sheet(row: JoinRow, held: Sequence[Slot], now: datetime) -> Sheet:
             "argument": slot.argument,
             "call": slot.message.id,
             "run": slot.message.run_id,
-            "value": body_value(slot.content_type, slot.message.body),
+            "value": body_value(slot.message),
         }
         for slot in held
     ]

@@ -41,5 +41,5 @@ def _lines(message: Message, queue: str, now: datetime) -> Iterator[Line]:
     yield EMPTY
     head = f"Body, {size(len(message.body))} of {message.content_type}"
     yield line((head, Tone.HEAD))
-    shown = pretty(message.body, message.content_type)
+    shown = pretty(message)
     yield from (line("  ", row) for row in shown.splitlines() or ["(empty)"])

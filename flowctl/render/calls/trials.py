@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import CallRecords
 from flowctl.render.basics.lines import Line, line
@@ -60,7 +61,7 @@ def _values(records: CallRecords) -> Iterator[Line]:
     """Yield the lines below a call."""
     call, given, result = records.call, records.given, records.result
     if given:
-        yield from _titled("input", _text(given.body, given.content_type))
+        yield from _titled("input", _text(given))
     if call.output:
         yield from _titled("output", [printable(row) for row in settled(call.output).splitlines()])
     if call.failure:
@@ -68,13 +69,13 @@ def _values(records: CallRecords) -> Iterator[Line]:
         tone = Tone.BAD if call.status is CallStatus.FAILED else Tone.DIM
         yield from _titled("failure", [printable(row) for row in trace], tone)
     elif result and call.status is CallStatus.FINISHED:
-        yield from _titled("result", _text(result.body, result.content_type))
+        yield from _titled("result", _text(result))
 
 
-def _text(body: bytes, content_type: str) -> list[str]:
-    if len(body) > _WIDE or b"\n" in body:
-        return pretty(body, content_type).splitlines()
-    return [body_text(content_type, body, _WIDE)]
+def _text(value: Value) -> list[str]:
+    if len(value.body) > _WIDE or b"\n" in value.body:
+        return pretty(value).splitlines()
+    return [body_text(value, _WIDE)]
 
 
 def _titled(title: str, rows: Sequence[str], tone: Tone = Tone.PLAIN) -> Iterator[Line]:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from flowctl.errors import InvalidInput
-from flowctl.model.calls.messages import Payload
+from flowctl.model.calls.messages import DEFAULT_OPTIONS, Payload, SendOptions
 from flowctl.model.ids import CallId, call_ids, new_id
 from flowctl.model.networks.flow import Socket
 from flowctl.services.calls import calls
@@ -22,21 +22,20 @@ class Target(Struct, frozen=True, kw_only=True):
     sockets: Sequence[Socket]
     scope: str
     """The scope of a key, independent of the socket that a message is sent to."""
-    key: str = ""
 
-    def ids(self, positions: Iterable[int]) -> list[CallId]:
+    def ids(self, key: str, positions: Iterable[int]) -> list[CallId]:
         """Return the ids of the calls at these positions of a send."""
-        return call_ids(self.scope, self.key, positions)
+        return call_ids(self.scope, key, positions)
 
 
-def target_of(control: Control, function: str, key: str = "") -> Target:
+def target_of(control: Control, function: str) -> Target:
     """Return the sockets that run `MODULE.TASK`.
 
     Raises:
         NotFound: no socket runs it; the message offers the nearest function.
     """
     scope = f"function/{control.settings.network}/{function}"
-    return Target(sockets=hosts(control, function), scope=scope, key=key)
+    return Target(sockets=hosts(control, function), scope=scope)
 
 
 def hosts(control: Control, function: str) -> list[Socket]:
@@ -81,14 +80,13 @@ def send(
     control: Control,
     targets: Sequence[Socket],
     payloads: Sequence[Payload],
+    options: SendOptions = DEFAULT_OPTIONS,
     *,
-    key: str = "",
     ids: Sequence[CallId] = (),
-    delay: float = 0.0,
 ) -> list[tuple[CallId, Socket]]:
     """Send each payload to the least busy of the sockets; return the calls in the order given.
 
-    `key` and `ids` are as for `calls.messages`.
+    `ids` is as for `calls.messages`.
 
     Raises:
         PublishFailed: a queue refused some.
@@ -98,7 +96,7 @@ def send(
     for target in targets:
         mine = [index for index, socket in enumerate(chosen) if socket is target]
         some, theirs = [payloads[index] for index in mine], [ids[index] for index in mine]
-        calls.send(control, target, some, key=key, ids=theirs, delay=delay)
+        calls.send(control, target, some, options, ids=theirs)
     return list(zip(ids, chosen, strict=True))
 
 
@@ -106,18 +104,16 @@ def broadcast(
     control: Control,
     targets: Sequence[Socket],
     payloads: Sequence[Payload],
-    *,
-    delay: float = 0.0,
-    run_id: str = "",
+    options: SendOptions = DEFAULT_OPTIONS,
 ) -> list[tuple[CallId, Socket]]:
     """Send each payload to every socket, all in one run.
 
     Raises:
         PublishFailed: a queue refused some.
     """
-    run_id = run_id or new_id()
+    options = structs.replace(options, run_id=options.run_id or new_id())
     return [
         (call_id, target)
         for target in targets
-        for call_id in calls.send(control, target, payloads, run_id=run_id, delay=delay)
+        for call_id in calls.send(control, target, payloads, options)
     ]

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
-from contextvars import ContextVar
 from datetime import timedelta
 
 from msgspec import Struct, structs
@@ -20,7 +19,8 @@ from flowctl.errors import (
 )
 from flowctl.model.calls.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, CallFilter
 from flowctl.model.calls.calls import Answer, Call
-from flowctl.model.calls.messages import Message, Payload
+from flowctl.model.calls.messages import DEFAULT_OPTIONS, Message, Payload, SendOptions
+from flowctl.model.calls.values import BYTES
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId, RunId, alone, call_ids, is_id
 from flowctl.model.networks.embedding import EntrySocket, owner
@@ -29,13 +29,6 @@ from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services.calls import json_text
 from flowctl.services.calls.publishing import publish
 from flowctl.services.control import Control
-
-TRACEPARENT: ContextVar[str] = ContextVar("flowctl_traceparent", default="")
-"""The trace to which runs belong that are sent now: the W3C header of this name."""
-
-JSON = "application/json"
-TEXT = "text/plain"
-BYTES = "application/octet-stream"
 
 QUEUED = "the call waits in its queue"
 UNHEARD = "nothing is on record: the call waits in its queue, or its record is gone"
@@ -97,26 +90,24 @@ def send(
     control: Control,
     socket: Socket,
     payloads: Sequence[Payload],
+    options: SendOptions = DEFAULT_OPTIONS,
     *,
-    key: str = "",
     ids: Sequence[CallId] = (),
-    run_id: str = "",
-    delay: float = 0.0,
 ) -> list[CallId]:
     """Send payloads to a socket and return the IDs of their calls, once they are durable.
 
-    All sends with the same `key` run the function once while the call is on record, whatever became of
+    All sends with the same key run the function once while the call is on record, whatever became of
     it. Payloads for arguments share a run, so that they meet in a join by run. `ids` is as for `messages`.
 
     Raises:
         PublishFailed: the queue refused some.
         Refused: the key belongs to a cancelled call, so nothing would run.
     """
-    made = messages(control, socket, payloads, key=key, ids=ids, run_id=run_id)
-    check = reuse_key(control, socket, made, delay=delay)
+    made = messages(control, socket, payloads, options, ids=ids)
+    check = reuse_key(control, socket, made, delay=options.delay)
     if check.cancelled and (len(check.cancelled) == len(made) or made[0].together):
         raise cancelled_key(check.cancelled[0])
-    publish(control, socket, check.to_send, delay=delay)
+    publish(control, socket, check.to_send, delay=options.delay)
     return [message.id for message in made]
 
 
@@ -170,36 +161,29 @@ def messages(
     control: Control,
     socket: Socket,
     payloads: Sequence[Payload],
+    options: SendOptions = DEFAULT_OPTIONS,
     *,
-    key: str = "",
     ids: Sequence[CallId] = (),
-    run_id: str = "",
     reply_to: str = "",
 ) -> list[Message]:
     """Return the messages for payloads; their outcomes are sent to `reply_to`.
 
     `ids` are the ids of the calls (`call_ids`), where the key belongs to more than this socket.
     """
-    ids = ids or call_ids(socket.queue, key, range(len(payloads)))
+    ids = ids or call_ids(socket.queue, options.key, range(len(payloads)))
     together = ",".join(part.argument for part in payloads) if _are_arguments(payloads) else ""
-    common = Message(
-        id=CallId(""),
-        run_id=RunId(run_id or (ids[0] if together else "")),
-        body=b"",
-        together=together,
-        keyed=bool(key),
-        reply_to=reply_to,
-        sent_at=control.clock.now(),
-        traceparent=TRACEPARENT.get(),
-    )
+    if together and not options.run_id:
+        options = structs.replace(options, run_id=ids[0])
+    now = control.clock.now()
     return [
-        structs.replace(
-            common,
-            id=call_id,
-            run_id=common.run_id or RunId(call_id),
-            body=payload.body,
-            content_type=payload.content_type,
+        Message.first(
+            call_id,
+            payload,
+            options,
+            sent_at=now,
             argument=payload.argument,
+            together=together,
+            reply_to=reply_to,
         )
         for payload, call_id in zip(payloads, ids, strict=True)
     ]

@@ -28,7 +28,14 @@ from flowctl.model.calls.canvas import (
 )
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.inputs import keep
-from flowctl.model.calls.messages import Outgoing, Payload
+from flowctl.model.calls.messages import (
+    DEFAULT_OPTIONS,
+    Outgoing,
+    Payload,
+    SendOptions,
+    run_attributes,
+)
+from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId, RunId, call_ids
 from flowctl.model.networks.embedding import EntrySocket
@@ -65,14 +72,14 @@ def send(
     control: Control,
     program: Node,
     payloads: Sequence[Payload],
+    options: SendOptions = DEFAULT_OPTIONS,
     *,
     network: str = "",
-    key: str = "",
     first: int = 0,
 ) -> list[CallId]:
     """Send each payload through a canvas; return the calls that represent each canvas as a whole.
 
-    They are durable when this returns. With `key`, repeated sends are recognised and run once.
+    They are durable when this returns. Of the options, the key and the `RunAttributes` apply.
     `first` is the position of the first payload among all with that key.
 
     Raises:
@@ -80,9 +87,9 @@ def send(
         NotFound: there is no such socket.
         Refused: the key belongs to a cancelled canvas.
     """
-    begun = prepare(control, program, payloads, network=network, key=key, first=first)
+    begun = prepare(control, program, payloads, options, network=network, first=first)
     start(control, begun)
-    ended = control.store.traffic.ended(begun.ids()) if key else []
+    ended = control.store.traffic.ended(begun.ids()) if options.key else []
     if len(ended) == len(payloads) > 0 and all(
         call.status is CallStatus.CANCELLED for call in ended
     ):
@@ -94,9 +101,9 @@ def prepare(
     control: Control,
     program: Node,
     payloads: Sequence[Payload],
+    options: SendOptions = DEFAULT_OPTIONS,
     *,
     network: str = "",
-    key: str = "",
     first: int = 0,
     expects_reply: bool = False,
 ) -> Begun:
@@ -109,9 +116,22 @@ def prepare(
     program, home, known = resolved(control, whole(program), network)
     now = control.clock.now()
     reply_to = control.broker.reply_address(home) if expects_reply else ""
+    ids = call_ids(f"{home}.canvas", options.key, range(first, first + len(payloads)))
+    name, attributes = name_of(program), run_attributes(options)
+    canvases = [
+        Canvas(
+            id=id_,
+            run_id=id_,
+            network=home,
+            program=program,
+            name=name,
+            reply_to=reply_to,
+            **attributes,
+        )
+        for id_ in ids
+    ]
     made = [
-        _begun(program, payload, CallId(_id(home, key, index)), home, now, reply_to)
-        for index, payload in enumerate(payloads, first)
+        _launch(canvas, payload, now) for canvas, payload in zip(canvases, payloads, strict=True)
     ]
     return Begun(tuple(made), tuple(known), expects_reply=bool(reply_to))
 
@@ -124,27 +144,13 @@ def start(control: Control, begun: Begun) -> Follow:
     return follow
 
 
-def _id(network: str, key: str, index: int) -> str:
-    return call_ids(f"{network}.canvas", key, [index])[0]
-
-
-def _begun(
-    program: Node, payload: Payload, id_: CallId, network: str, now: datetime, reply_to: str
-) -> Finished:
-    canvas = Canvas(
-        id=id_,
-        run_id=id_,
-        network=network,
-        program=program,
-        name=name_of(program),
-        reply_to=reply_to,
-    )
+def _launch(canvas: Canvas, value: Value, now: datetime) -> Finished:
     root = Call(
-        id=id_,
-        run_id=RunId(id_),
+        id=canvas.id,
+        run_id=RunId(canvas.run_id),
         parent="",
-        network=network,
-        socket=name_of(program),
+        network=canvas.network,
+        socket=canvas.name,
         plug="",
         argument="",
         status=CallStatus.WAITING,
@@ -158,8 +164,7 @@ def _begun(
         duration=None,
         outputs=0,
     )
-    launch = Launch(canvas=canvas, body=payload.body, content_type=payload.content_type)
-    return Finished(call=root, launch=launch, given=keep(payload.content_type, payload.body))
+    return Finished(call=root, launch=Launch(canvas=canvas, input=value), given=keep(value))
 
 
 def _publish(control: Control, outgoing: Sequence[Outgoing], known: Sequence[Socket]) -> None:

@@ -27,7 +27,7 @@ def on_record(control: Control, ended: Call) -> Answer:
         found = control.store.traffic.result(ended.id)
     except NotFound as error:
         raise _explained(control, ended, error) from error
-    return replace(answer, content_type=found.content_type, body=found.body)
+    return replace(answer, result=found)
 
 
 def _explained(control: Control, call: Call, missing: NotFound) -> NotFound:
@@ -54,8 +54,7 @@ def outcomes(control: Control, ids: Sequence[CallId]) -> dict[CallId, Answer]:
             socket=call.socket,
             status=call.status,
             failure=call.failure,
-            content_type=found.content_type if found else calls.JSON,
-            body=found.body if found else None,
+            result=found,
         )
         for call, found in control.store.traffic.outcomes(ids)
         if calls.is_outcome(call) and (found or call.status is not CallStatus.FINISHED)

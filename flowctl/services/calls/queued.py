@@ -14,8 +14,8 @@ from flowctl.broker.base import QueuePosition
 from flowctl.errors import Denied, NotFound, StateDenied, TimedOut
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Result
-from flowctl.model.calls.inputs import Input
 from flowctl.model.calls.messages import Failure, Timer
+from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, is_id
 from flowctl.model.networks.naming import is_trash
 from flowctl.model.states import CallStatus
@@ -47,7 +47,7 @@ class Found(Struct, frozen=True, kw_only=True):
     call: Call
     waits: str = ""
     """Where it waits, and why; empty for a recorded call."""
-    given: Input | None = None
+    given: Value | None = None
 
 
 def find(control: Control, name: str) -> Found:
@@ -135,7 +135,7 @@ def records(control: Control, call: Call) -> CallRecords:
     )
 
 
-def payloads(control: Control, call: Call) -> tuple[Input | None, Result | None]:
+def payloads(control: Control, call: Call) -> tuple[Value | None, Result | None]:
     """Return the input and the result of a call, as far as they are recorded and readable."""
     traffic, given = control.store.traffic, None
     with suppress(NotFound, StateDenied):  # an account may not be allowed to read payloads
@@ -185,9 +185,7 @@ def _found(control: Control, place: QueuePosition, row: QueueRow | None) -> Foun
         worker="", agent="", sent_at=message.sent_at, received_at=None, started_at=None,
         finished_at=None, duration=None, outputs=0, failure=failure, replays=message.replays,
     )  # fmt: skip
-    return Found(
-        call=call, waits=waits, given=Input(content_type=message.content_type, body=message.body)
-    )
+    return Found(call=call, waits=waits, given=Value(message.body, message.content_type))
 
 
 def _socket(control: Control, queue: str, row: QueueRow | None, network: str) -> str:

@@ -16,8 +16,9 @@ from msgspec import Struct, structs
 from flowctl.errors import Refused
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Event
-from flowctl.model.calls.inputs import ARGUMENTS, Input
-from flowctl.model.calls.messages import Gather, Message, Outgoing, Payload
+from flowctl.model.calls.inputs import ARGUMENTS
+from flowctl.model.calls.messages import Gather, Message, Outgoing, Payload, SendOptions
+from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId, RunId, alone, new_id
 from flowctl.model.networks.flow import Socket
@@ -114,7 +115,7 @@ def _failed(call: Call) -> Call:
     return call
 
 
-def given(control: Control, call: Call) -> Input:
+def given(control: Control, call: Call) -> Value:
     """Return the input of a call.
 
     Raises:
@@ -381,20 +382,9 @@ def in_single_scatters(message: Message, around: Sequence[Socket]) -> Message:
 def _new_message(
     control: Control, old: Call, call_id: CallId, run_id: RunId, edited: Payload | None
 ) -> Message:
-    if edited is None:
-        found = given(control, old)
-        body, content_type = found.body, found.content_type
-    else:
-        body, content_type = edited.body, _type_of(control, old, edited)
-    return Message(
-        id=call_id,
-        run_id=run_id,
-        body=body,
-        content_type=content_type,
-        replays=old.id,
-        sent_at=control.clock.now(),
-        due=schedules.due_of(control, old),
-    )
+    value = Value(edited.body, _type_of(control, old, edited)) if edited else given(control, old)
+    options = SendOptions(run_id=run_id, replays=old.id, due=schedules.due_of(control, old))
+    return Message.first(call_id, value, options, sent_at=control.clock.now())
 
 
 def _type_of(control: Control, call: Call, edited: Payload) -> str:

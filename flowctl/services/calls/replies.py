@@ -22,7 +22,7 @@ from flowctl.errors import NotFound, TimedOut
 from flowctl.forking import ProcessBound
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.canvas import Node
-from flowctl.model.calls.messages import Message, Payload
+from flowctl.model.calls.messages import DEFAULT_OPTIONS, Message, Payload, SendOptions
 from flowctl.model.calls.timing import CallTimes
 from flowctl.model.ids import CallId
 from flowctl.model.networks.embedding import EntrySocket
@@ -254,15 +254,15 @@ class Requester(ProcessBound):
         self,
         socket: Socket,
         payloads: Sequence[Payload],
+        options: SendOptions = DEFAULT_OPTIONS,
         *,
-        key: str = "",
         ids: Sequence[CallId] = (),
         times: CallTimes | None = None,
         will_wait: bool = False,
     ) -> PendingCall:
         """Send payloads of one call, and return the pending call.
 
-        `key` and `ids` are as for `calls.messages`. `times` is filled in until the reply arrives.
+        `ids` is as for `calls.messages`. `times` is filled in until the reply arrives.
         A thread that `will_wait` for the outcome of a short call wakes up once, not also for the confirm.
         Its call may be offered and then repeated, so the processor must record all calls.
 
@@ -273,15 +273,17 @@ class Requester(ProcessBound):
             calls.refuse_unrecorded(self._control, socket)
             if times is not None:
                 times.sent = self._control.clock.monotonic()
-            sent = calls.send(self._control, socket, payloads, key=key, ids=ids)
+            sent = calls.send(self._control, socket, payloads, options, ids=ids)
             return PendingNetwork(sent, socket=socket)
         messages = calls.messages(
-            self._control, socket, payloads, key=key, ids=ids, reply_to=self._listen()
+            self._control, socket, payloads, options, ids=ids, reply_to=self._listen()
         )
         pending = PendingCall(
             [message.id for message in messages], expects_reply=True, socket=socket
         )
-        messages = list(calls.reuse_key(self._control, socket, messages).to_send)
+        messages = list(
+            calls.reuse_key(self._control, socket, messages, delay=options.delay).to_send
+        )
         pending.times = times
         self._remember([pending])
         if times is not None:
@@ -289,7 +291,12 @@ class Requester(ProcessBound):
             times.sent = self._control.clock.monotonic()
         meanwhile = pending.pause if will_wait else None
         publishing.publish(
-            self._control, socket, messages, meanwhile=meanwhile, may_be_offered=will_wait
+            self._control,
+            socket,
+            messages,
+            delay=options.delay,
+            meanwhile=meanwhile,
+            may_be_offered=will_wait,
         )
         if times is not None:
             times.confirmed = self._control.clock.monotonic()
@@ -314,7 +321,12 @@ class Requester(ProcessBound):
         return pending_calls
 
     def send_canvases(
-        self, program: Node, payloads: Sequence[Payload], *, network: str = "", key: str = ""
+        self,
+        program: Node,
+        payloads: Sequence[Payload],
+        options: SendOptions = DEFAULT_OPTIONS,
+        *,
+        network: str = "",
     ) -> list[PendingCall]:
         """Send each payload through a canvas, and return the pending calls.
 
@@ -324,7 +336,7 @@ class Requester(ProcessBound):
         """
         self._listen()  # before the first message that expects a reply
         begun = canvases.prepare(
-            self._control, program, payloads, network=network, key=key, expects_reply=True
+            self._control, program, payloads, options, network=network, expects_reply=True
         )
         has_address = begun.expects_reply
         pending_calls = [PendingCall([id_], expects_reply=has_address) for id_ in begun.ids()]
@@ -372,4 +384,4 @@ def tell(control: Control, answers: Iterable[tuple[Message, Answer]]) -> None:
 
 def is_whole(answer: Answer) -> bool:
     """Return whether a reply is complete; otherwise it is a hint to read the record."""
-    return answer.failure is not None or answer.body is not None
+    return answer.failure is not None or answer.result is not None

@@ -9,13 +9,14 @@ from msgspec.structs import replace
 
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.messages import SendOptions
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.schedule import Catchup, Overlap, Schedule
 from flowctl.model.states import Desired
 from flowctl.model.summaries import ScheduleRow
 from flowctl.planning.schedule import due_text, next_due
-from flowctl.services.calls import calls, publishing
+from flowctl.services.calls import calls
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from flowctl.services.object_names import scope
@@ -128,10 +129,8 @@ def fire(control: Control, address: str) -> CallId:
     found = scheduled_socket(control, address)
     assert found.spec.schedule is not None
     payload = calls.json_payload(found.spec.schedule.payload)
-    (message,) = calls.messages(control, found, [payload])
     due = due_text(found.spec.schedule, control.clock.now())
-    publishing.publish(control, found, [replace(message, due=due)])
-    return message.id
+    return calls.send(control, found, [payload], SendOptions(due=due))[0]
 
 
 def due_of(control: Control, call: Call) -> str:

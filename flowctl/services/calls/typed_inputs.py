@@ -8,9 +8,9 @@ from msgspec.structs import replace
 
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Payload
+from flowctl.model.calls.values import JSON
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.recipe.load.arguments import function_of, joined
-from flowctl.services.calls import calls
 from flowctl.services.networks import recipes
 
 
@@ -25,7 +25,7 @@ def needed_arguments(spec: NetworkSpec, socket: str) -> tuple[str, ...]:
 
 def with_arguments(spec: NetworkSpec, socket: str, payload: Payload) -> Payload:
     """Return an input as the arguments of its function, if it is a JSON object with all that a join needs."""
-    if payload.content_type != calls.JSON or payload.argument:
+    if payload.content_type != JSON or payload.argument:
         return payload
     needed = needed_arguments(spec, socket)
     value = json.loads(payload.body) if needed else None

@@ -22,7 +22,7 @@ from typing import IO
 from msgspec.structs import replace
 
 from flowctl.errors import FlowError, Refused, TimedOut
-from flowctl.model.calls.messages import Message, Outgoing, Payload
+from flowctl.model.calls.messages import Message, Outgoing, Payload, SendOptions
 from flowctl.model.ids import CallId, RunId, new_id
 from flowctl.model.local_run import Ending, LocalRunOrder, SocketInputs, read, write
 from flowctl.model.networks.flow import NetworkSpec
@@ -105,15 +105,15 @@ def _begin(
         socket = sockets.find(control, f"{spec.name}/{feed.socket}")
         around = replays.scatters(control, socket) if is_trial else ()
         schedule = socket.spec.schedule
+        due = due_text(schedule, control.clock.now()) if schedule else ""
+        options = SendOptions(run_id=run_id, due=due)
         for payload in feed.payloads:
-            message = Message(
-                id=CallId(new_id()),
-                run_id=run_id,
-                body=payload.body,
-                content_type=payload.content_type,
-                argument=payload.argument,
+            message = Message.first(
+                CallId(new_id()),
+                payload,
+                options,
                 sent_at=control.clock.now(),
-                due=due_text(schedule, control.clock.now()) if schedule else "",
+                argument=payload.argument,
             )
             message = replays.in_single_scatters(message, around)
             found.append(Outgoing(queue=socket.queue, message=message))

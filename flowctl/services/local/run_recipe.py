@@ -18,7 +18,7 @@ from flowctl.errors import InvalidInput, TimedOut
 from flowctl.model.calls.call_queries import CallFilter, RunCount
 from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.canvas import COMPLETE, START
-from flowctl.model.calls.messages import Payload
+from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.ids import RunId, new_id
 from flowctl.model.local_run import SocketInputs
 from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec
@@ -211,7 +211,7 @@ def execute(
     seeds = sum(len(feed.payloads) for feed in begun)
     for feed in begun:
         target = sockets.find(control, f"{recipe.spec.name}/{feed.socket}")
-        calls.send(control, target, feed.payloads, run_id=run_id)
+        calls.send(control, target, feed.payloads, SendOptions(run_id=run_id))
     count = _await_end_of_run(control, recipe.spec, run_id, seeds, timeout, on_progress)
     seconds = control.clock.monotonic() - began
     return harvest(control, recipe.spec, run_id, count, seconds, given)

@@ -15,8 +15,8 @@ from msgspec.structs import replace
 from flowctl.errors import StateDenied
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.inputs import Input
 from flowctl.model.calls.messages import Payload
+from flowctl.model.calls.values import Value
 from flowctl.model.ids import RunId, new_id
 from flowctl.model.local_run import SocketInputs, Trial
 from flowctl.model.networks.flow import NetworkSpec, Track
@@ -120,7 +120,7 @@ def input_of(control: Control, name: str) -> SocketInputs:
     return SocketInputs(socket=found.call.socket, payloads=(_payload(found.call, given),))
 
 
-def _payload(call: Call, given: Input) -> Payload:
+def _payload(call: Call, given: Value) -> Payload:
     """Return the input of a call; that of a recorded join contains all arguments."""
     is_waiting = call.received_at is None
     argument = call.argument if is_waiting else ""

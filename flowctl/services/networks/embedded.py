@@ -10,6 +10,7 @@ from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.plug_messages import SKIPPED
+from flowctl.model.calls.values import NULL
 from flowctl.model.ids import CallId
 from flowctl.model.networks.embedding import EntrySocket, owner
 from flowctl.model.networks.flow import NetworkSpec, Processor, Socket
@@ -83,10 +84,7 @@ def outcome(control: Control, socket: EntrySocket, ids: Sequence[CallId]) -> Ans
     traffic, run_id = control.store.traffic, ids[0]
     count = traffic.run_count(run_id)  # first: the last result may come meanwhile
     for call, found in traffic.results_of(run_id, socket.exits):
-        return Answer(
-            id=call.id, socket=call.socket, status=call.status, content_type=found.content_type,
-            body=found.body,
-        )  # fmt: skip
+        return Answer(id=call.id, socket=call.socket, status=call.status, result=found)
     if not count.is_quiet(len(ids)):
         return None
     exits = renames.with_present(control, socket.network, socket.exits)
@@ -98,4 +96,4 @@ def outcome(control: Control, socket: EntrySocket, ids: Sequence[CallId]) -> Ans
             return Answer(id=call.id, socket=call.socket, status=call.status, failure=call.failure)
     if count.waiting:
         return None
-    return Answer(id=ids[0], socket=socket.name, status=CallStatus.FINISHED, body=b"null")
+    return Answer(id=ids[0], socket=socket.name, status=CallStatus.FINISHED, result=NULL)

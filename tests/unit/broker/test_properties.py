@@ -4,9 +4,10 @@ from datetime import UTC, datetime
 
 import pytest
 
-from flowctl.broker.properties import MAX_BODY, MAX_HEADERS, from_properties, salvage, to_properties
+from flowctl.broker.properties import MAX_HEADERS, from_properties, salvage, to_properties
 from flowctl.errors import Malformed, TooLarge
 from flowctl.model.calls.messages import Gather, Message
+from flowctl.model.calls.values import MAX_SENT
 from flowctl.model.ids import CallId, RunId
 
 
@@ -150,9 +151,9 @@ def test_what_amqp_cannot_carry_is_refused(fields: dict[str, object]) -> None:
 
 
 def test_limits_are_told_apart_from_nonsense() -> None:
-    to_properties(message(body=b"x" * MAX_BODY))
+    to_properties(message(body=b"x" * MAX_SENT))
     with pytest.raises(TooLarge, match="16,777,217"):
-        to_properties(message(body=b"x" * (MAX_BODY + 1)))
+        to_properties(message(body=b"x" * (MAX_SENT + 1)))
     with pytest.raises(TooLarge, match="headers"):
         to_properties(message(extra={"big": "x" * MAX_HEADERS}))
 

@@ -24,6 +24,7 @@ from flowctl.errors import (
 )
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.states import CallStatus
@@ -68,7 +69,7 @@ def ends(shop: Flow, handle: Handle, result: bytes | None = b"1", **fields: Any)
     content_type = fields.pop("content_type", "application/json")
     fields.setdefault("socket", "price.total")
     record = structs.replace(call(handle.id), run_id=RunId(handle.id), **fields)
-    item = Finished(call=record, result=result, content_type=content_type)
+    item = Finished(call=record, result=None if result is None else Value(result, content_type))
     shop._session.control.store.traffic.commit([item])
 
 
@@ -155,7 +156,7 @@ def test_named_values_are_one_call_however_it_is_fetched(shop: Flow) -> None:
     shop._session.control.store.traffic.commit([Finished(call=joined)])
     with pytest.raises(TimedOut, match="was used by a call of another run"):
         shop.handle(left.id).result(0)
-    ended = Finished(call=call(right.id, argument="right", **fields), result=b"3")
+    ended = Finished(call=call(right.id, argument="right", **fields), result=Value(b"3"))
     shop._session.control.store.traffic.commit([ended])
     assert handle.result(0) == 3
     assert shop.handle(left.id).result(0) == 3

@@ -22,7 +22,7 @@ JSON = st.recursive(
 
 def there_and_back(value: object) -> Any:
     sent = values.payload(value)
-    return values.value_of(sent.content_type, sent.body)
+    return values.value_of(sent)
 
 
 def test_examples_in_the_docs_run() -> None:

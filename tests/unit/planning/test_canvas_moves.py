@@ -9,6 +9,7 @@ import pytest
 
 from flowctl.model.calls.canvas import BOUND, Node, Path, Step, path_text
 from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.values import Value
 from flowctl.planning.canvas import (
     Arrive,
     Break,
@@ -17,7 +18,6 @@ from flowctl.planning.canvas import (
     Move,
     Open,
     Send,
-    Value,
     at,
     complete_child,
     complete_list,

@@ -40,7 +40,7 @@ def test_a_result_under_a_new_name_is_found(control: Control, is_undone: bool) -
         me.store.traffic.commit([done])
     answer = embedded.outcome(me, socket, [CallId("one")])
     assert answer
-    assert (answer.id, answer.body) == ("two", b"7")
+    assert (answer.id, answer.result.body) == ("two", b"7")
 
 
 @pytest.mark.parametrize("exit_name", ["vat-sum.add", "duty-sum.add"])
@@ -59,4 +59,4 @@ def test_the_result_of_a_call_from_before_the_renaming_is_found(
     assert socket
     answer = embedded.outcome(me, socket, [CallId("one")])
     assert answer
-    assert (answer.id, answer.body) == ("two", b"7")
+    assert (answer.id, answer.result.body) == ("two", b"7")

@@ -169,7 +169,7 @@ def test_a_call_returns_the_first_result_that_leaves(control: Control) -> None:
     end("two", "pay-book.write", b"2")
     answer = outcome()
     assert answer
-    assert (answer.id, answer.status, answer.body) == ("two", CallStatus.FINISHED, b"2")
+    assert (answer.id, answer.status, answer.result.body) == ("two", CallStatus.FINISHED, b"2")
 
 
 def test_graphs_show_one_card(control: Control) -> None:

@@ -92,7 +92,7 @@ def test_the_result_by_id_is_what_left_the_network(control: Control) -> None:
         recorded(control, first)
     end(control, pending, "vat-sum.add", b"214")
     for answer in (recorded(control, first), RecordedCall(call_id).wait(control, 60)):
-        assert (answer.socket, answer.body) == ("vat-sum.add", b"214")
+        assert (answer.socket, answer.result.body) == ("vat-sum.add", b"214")
 
 
 def test_a_record_that_appears_during_a_poll_is_no_result(
@@ -111,7 +111,7 @@ def test_a_record_that_appears_during_a_poll_is_no_result(
     waiting = RecordedCall(pending.ids[0])
     assert waiting.poll(control) is None
     end(control, pending, "vat-sum.add", b"214")
-    assert waiting.wait(control, 60).body == b"214"
+    assert waiting.wait(control, 60).result.body == b"214"
 
 
 def test_the_result_by_id_of_other_calls_is_their_own(control: Control) -> None:
@@ -120,8 +120,8 @@ def test_the_result_by_id_of_other_calls_is_their_own(control: Control) -> None:
     last = end(control, pending, "vat-sum.add", b"214")
     taken = finished("c1", network="kiosk", socket="order.take", run_id=RunId("c1"), result=b"1")
     control.store.traffic.commit([taken])
-    assert [recorded(control, call).body for call in (last, taken.call)] == [b"214", b"1"]
-    assert RecordedCall(CallId("c1")).wait(control, 60).body == b"1"
+    assert [recorded(control, call).result.body for call in (last, taken.call)] == [b"214", b"1"]
+    assert RecordedCall(CallId("c1")).wait(control, 60).result.body == b"1"
 
 
 def test_times_of_a_call_add_up(control: Control) -> None:
@@ -169,9 +169,10 @@ def test_skipped_positions_are_no_failure(control: Control, error: str) -> None:
         end(control, pending, "vat-rate.other", status=CallStatus.FAILED, failure=error)
     answer = pending.poll(control)
     assert answer
-    assert (answer.failure.type if answer.failure else "", answer.body) == (
-        (error, None) if error else ("", b"null")
-    )
+    assert (
+        answer.failure.type if answer.failure else "",
+        answer.result and answer.result.body,
+    ) == ((error, None) if error else ("", b"null"))
 
 
 def test_a_call_that_was_cancelled_in_its_queue_ends(

@@ -9,6 +9,7 @@ import pytest
 
 from flowctl.broker.base import QueuePosition
 from flowctl.errors import NotFound
+from flowctl.model.calls.messages import SendOptions
 from flowctl.model.ids import CallId, new_id
 from flowctl.model.networks.flow import Socket
 from flowctl.presenters import kinds
@@ -31,7 +32,7 @@ def save(control: Control) -> Socket:
 
 def send(control: Control, socket: Socket, *values: str, delay: float = 0.0) -> list[CallId]:
     payloads = [calls.json_payload(value) for value in values]
-    return calls.send(control, socket, payloads, delay=delay)
+    return calls.send(control, socket, payloads, SendOptions(delay=delay))
 
 
 def test_a_call_behind_others_is_queued_and_says_why(control: Control, save: Socket) -> None:

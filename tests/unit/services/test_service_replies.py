@@ -13,6 +13,7 @@ from flowctl.broker.base import QueueSpec
 from flowctl.broker.replies import reply_message
 from flowctl.errors import CallFailed, NotFound, PublishFailed, TimedOut
 from flowctl.model.calls.calls import Answer
+from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, new_id
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls, cancellations
@@ -32,8 +33,8 @@ def control(control: Control) -> Control:
 
 
 def answer(pending: PendingCall, body: bytes | None = b"3") -> Answer:
-    status = CallStatus.FINISHED
-    return Answer(id=pending.ids[0], socket="price.total", status=status, body=body)
+    status, result = CallStatus.FINISHED, None if body is None else Value(body)
+    return Answer(id=pending.ids[0], socket="price.total", status=status, result=result)
 
 
 def record(control: Control, call_id: str, result: bytes = b"3") -> None:
@@ -85,9 +86,9 @@ def test_a_hint_and_silence_both_lead_to_the_record(control: Control) -> None:
     for pending in (hinted, silent):
         record(control, pending.ids[0])
     hinted.receive(answer(hinted, body=None))
-    assert hinted.wait(control, 60).body == b"3"
-    assert silent.wait(control, 60).body == b"3"
-    assert outcomes(control, silent.ids)[silent.ids[0]].body == b"3"
+    assert hinted.wait(control, 60).result.body == b"3"
+    assert silent.wait(control, 60).result.body == b"3"
+    assert outcomes(control, silent.ids)[silent.ids[0]].result.body == b"3"
 
 
 def test_a_hint_that_comes_before_its_record_changes_nothing(control: Control) -> None:
@@ -97,7 +98,7 @@ def test_a_hint_that_comes_before_its_record_changes_nothing(control: Control) -
         pending.wait(control, 0)
     record(control, "c1")
     pending.receive(answer(pending, body=None))
-    assert pending.wait(control, 60).body == b"3"
+    assert pending.wait(control, 60).result.body == b"3"
 
 
 def test_an_event_loop_waits_in_the_same_way(control: Control) -> None:
@@ -108,7 +109,7 @@ def test_an_event_loop_waits_in_the_same_way(control: Control) -> None:
     async def both() -> list[Answer]:
         return await asyncio.gather(*(each.awaited(control, 60) for each in (heard, recorded)))
 
-    assert [each.body for each in asyncio.run(both())] == [b"3", b"3"]
+    assert [reply.result.body for reply in asyncio.run(both())] == [b"3", b"3"]
     timer.join()
     with pytest.raises(TimedOut):
         asyncio.run(PendingCall([CallId("c3")], expects_reply=True).awaited(control, 0))

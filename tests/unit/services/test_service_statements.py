@@ -92,6 +92,6 @@ def test_the_result_of_a_call_is_read_without_its_processor(control: Control) ->
     with traced(control) as statements:
         answers = [recorded(control, done.call), RecordedCall(done.call.id).poll(control)]
     print(*statements, sep="\n")
-    assert [answer.body for answer in answers if answer] == [b"1", b"1"]
+    assert [answer.result.body for answer in answers if answer] == [b"1", b"1"]
     read = [each.partition(" FROM ")[2].split()[0] for each in statements if " FROM " in each]
     assert read == ['"result"', '"call"', '"result"']

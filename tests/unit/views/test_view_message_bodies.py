@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from flowctl.model.calls.canvas import BOUND
 from flowctl.model.calls.inputs import ARGUMENTS
+from flowctl.model.calls.values import Value
 from flowctl.render.basics import message_bodies
 from flowctl.render.calls.call_tables import body_text, body_value
 
@@ -22,18 +23,19 @@ def test_the_examples_are_true() -> None:
 @given(body=st.binary(max_size=200), kind=st.sampled_from(["text/plain", "application/json", ""]))
 def test_whatever_comes_can_be_printed(body: bytes, kind: str) -> None:
     assert all(
-        line.isprintable() for line in message_bodies.pretty(body, kind, most=100).split("\n")
+        line.isprintable()
+        for line in message_bodies.pretty(Value(body, kind), most=100).split("\n")
     )
 
 
 def test_numbers_are_shown_as_they_are_written() -> None:
-    assert message_bodies.pretty(b"[1.0, 10000000000000000000000001]").split() == [
+    assert message_bodies.pretty(Value(b"[1.0, 10000000000000000000000001]")).split() == [
         "[", "1.0,", "10000000000000000000000001", "]",
     ]  # fmt: skip
 
 
 def test_a_long_body_says_what_is_left_out() -> None:
-    assert message_bodies.pretty("é".encode() * 10, "text/plain", most=5).endswith(
+    assert message_bodies.pretty(Value("é".encode() * 10, "text/plain"), most=5).endswith(
         "éé\n... 15 bytes more"
     )
 
@@ -41,6 +43,6 @@ def test_a_long_body_says_what_is_left_out() -> None:
 def test_arguments_by_name_are_shown_as_the_json_that_they_are() -> None:
     body = b'{"left":1,"right":[2]}'
     for kind in ("application/json", ARGUMENTS, BOUND):
-        assert body_text(kind, body) == body.decode()
-        assert body_value(kind, body) == {"left": 1, "right": [2]}
-    assert body_text("image/png", body) == "<22 B of image/png>"
+        assert body_text(Value(body, kind)) == body.decode()
+        assert body_value(Value(body, kind)) == {"left": 1, "right": [2]}
+    assert body_text(Value(body, "image/png")) == "<22 B of image/png>"

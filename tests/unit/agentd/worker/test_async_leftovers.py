@@ -69,7 +69,7 @@ class Stand(crews.Stand):
         self.give([item(route(), body=json.dumps(form).encode())])
         self.turn_until(lambda: self.ended)
         ((_, outcome),) = self.ended
-        return outcome.failure.type if outcome.failure else json.loads(outcome.result)
+        return outcome.failure.type if outcome.failure else json.loads(outcome.result.body)
 
 
 @pytest.fixture

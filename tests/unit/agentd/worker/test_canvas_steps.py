@@ -13,6 +13,7 @@ from agentd.worker.call.canvas_steps import bind, reject, settle
 from agentd.worker.call.routing import CallOutput, Route
 from flowctl.model.calls.canvas import BOUND, FAILURE, Parallel
 from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.values import Value
 from flowctl.model.networks.flow import Argument, PlugKind
 from flowctl.model.networks.limits import Retry
 from flowctl.model.networks.nodes import ProcessorType
@@ -25,7 +26,7 @@ SAVE = plug("parse.rows", "store.save")
 
 def test_the_result_of_a_step_goes_to_its_canvas_alone() -> None:
     made = settle(route(SAVE), message(canvas="c:0.1"), outcome(b"[1]"), NOW, 0.5)
-    assert (made.pointer, made.outgoing, made.result) == ("c:0.1", (), b"[1]")
+    assert (made.pointer, made.outgoing, made.result) == ("c:0.1", (), Value(b"[1]"))
     usual = settle(route(SAVE), message(), outcome(b"[1]"), NOW, 0.5)
     assert (usual.pointer, len(usual.outgoing)) == ("", 1)
 
@@ -40,7 +41,7 @@ def test_steps_are_recorded_whatever_is_tracked() -> None:
 def test_what_a_generator_yields_is_one_list() -> None:
     outputs = [CallOutput(b"1"), CallOutput(b'"x"'), CallOutput(b"raw", "text/plain")]
     made = settle(route(), message(canvas="c:0"), outcome(outputs=outputs, scatter=True), NOW, 0.5)
-    assert json.loads(made.result or b"") == [1, "x", "raw"]
+    assert json.loads(made.result.body) == [1, "x", "raw"]
 
 
 def test_a_step_that_failed_is_a_dead_letter_unless_failures_are_values() -> None:
@@ -90,10 +91,10 @@ def argument(name: str, position: int = 0, kind: str = "POSITIONAL_OR_KEYWORD") 
 def test_bound_values_and_what_came_in_meet(body: Any, given: Any) -> None:
     found = item(route(), body=json.dumps(body).encode(), content_type=BOUND)
     bind(found, [argument("left"), argument("right", 1)])
-    assert (json.loads(found.body), found.named) == (given, True)
-    before = found.body
+    assert (json.loads(found.input.body), found.named) == (given, True)
+    before = found.input.body
     bind(found, [argument("left")])
-    assert found.body == before
+    assert found.input.body == before
 
 
 def canvas_route(name: str) -> Route:
@@ -108,7 +109,11 @@ def test_a_canvas_that_is_a_processor_begins_with_a_message() -> None:
     canvas = made.launch.canvas
     assert isinstance(canvas.program, Parallel)
     assert (canvas.exit, canvas.outer, canvas.reply_to) == ("shop.tidy.complete", "outer:3", "me")
-    assert (made.call.status, made.pointer, made.launch.body) == (CallStatus.WAITING, "", b"7")
+    assert (made.call.status, made.pointer, made.launch.input.body) == (
+        CallStatus.WAITING,
+        "",
+        b"7",
+    )
 
 
 def test_what_a_canvas_came_to_leaves_by_its_end() -> None:

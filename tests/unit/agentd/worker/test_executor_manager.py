@@ -72,7 +72,9 @@ def test_what_lies_behind_a_long_call_is_taken_back_and_runs_once(stand: Stand) 
     stand.turn_until(lambda: len(stand.ended) == 6)
     assert [each.message.id for each, _ in stand.ended] == [each.message.id for each in items]
     assert stand.journal() == ["0", "1", "2", "3", "4", "5"]
-    assert [outcome.result for _, outcome in stand.ended] == [each.body for each in items]
+    assert [outcome.result.body for _, outcome in stand.ended] == [
+        call.input.body for call in items
+    ]
 
 
 def test_more_is_held_as_soon_as_a_few_short_calls_have_ended(stand: Stand) -> None:

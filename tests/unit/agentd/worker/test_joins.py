@@ -27,10 +27,8 @@ SIGNATURE = [
 
 
 def slot(argument: str, body: bytes, content_type: str = "application/json") -> Slot:
-    return Slot(
-        socket="shop.sum.up", key="k", argument=argument, message=message(body=body),
-        content_type=content_type,
-    )  # fmt: skip
+    value = message(body=body, content_type=content_type)
+    return Slot(socket="shop.sum.up", key="k", argument=argument, message=value)
 
 
 def test_only_plugs_on_arguments_and_gathers_join() -> None:
@@ -126,11 +124,11 @@ def test_a_complete_gather_runs_with_the_list_in_order_without_absent_places() -
     outer, inner = Gather("top.all", "o", 1, 2), Gather("read.file", "p", 2, 3)
     made = item(route(inbound=GATHER), gathers=(outer, inner), plug=GATHER.name)
     complete(made, [slot("0", b"1"), slot("1", b"null", ABSENT), slot("2", b"3")])
-    assert msgspec.json.decode(made.body) == [1, 3]
+    assert msgspec.json.decode(made.input.body) == [1, 3]
     assert made.gathers == (outer,), "the scatter ends here, the outer one goes on"
 
 
 def test_a_complete_zip_runs_with_named_arguments() -> None:
     made = item(route(inbound=LEFT))
     complete(made, [slot("left", b"[1]"), slot("right", b'"x"')])
-    assert (msgspec.json.decode(made.body), made.named) == ({"left": [1], "right": "x"}, True)
+    assert (msgspec.json.decode(made.input.body), made.named) == ({"left": [1], "right": "x"}, True)

@@ -98,7 +98,7 @@ def test_a_call_that_uses_too_much_fails_and_names_the_limit(stand: Stand, what:
 )
 def test_what_needs_no_memory_does_not_count(stand: Stand, what: str, size: int) -> None:
     outcome = stand.run(what, size)
-    assert (outcome.failure, json.loads(outcome.result)) == (None, what)
+    assert (outcome.failure, json.loads(outcome.result.body)) == (None, what)
 
 
 def test_what_earlier_calls_left_costs_no_later_call(stand: Stand) -> None:

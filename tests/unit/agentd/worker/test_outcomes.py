@@ -16,7 +16,7 @@ DONE = {"content_type": "application/json", "duration": 0.25, "generator": False
 def test_a_return_value_ends_the_call() -> None:
     found = handle_frame(item(route()), Frame(Kind.DONE, DONE, b"[1]"), CLOCK)
     assert found is not None
-    assert (found.result, found.duration, found.outputs, found.failure) == (
+    assert (found.result.body, found.duration, found.outputs, found.failure) == (
         b"[1]",
         0.25,
         None,

@@ -21,7 +21,7 @@ def test_who_asked_is_told_what_was_returned() -> None:
     mine = item()
     ((asked, answer),) = replies_of(mine, finished("c1", result=b"[1]"))
     assert asked is mine.message
-    assert (answer.id, answer.status, answer.body) == ("c1", CallStatus.FINISHED, b"[1]")
+    assert (answer.id, answer.status, answer.result.body) == ("c1", CallStatus.FINISHED, b"[1]")
     assert replies_of(item(""), finished("c1")) == []
 
 
@@ -30,7 +30,7 @@ def test_a_failure_is_told_and_a_retry_is_not() -> None:
     failed.call = replace(failed.call, failure=Failure(type="E", message="no"))
     ((_, answer),) = replies_of(item(), failed)
     assert answer.failure == failed.call.failure
-    assert answer.body is None
+    assert answer.result is None
     again = finished("c1", result=None, status=CallStatus.RETRYING)
     assert replies_of(item(), again) == []
 

@@ -4,9 +4,9 @@ import msgspec
 import pytest
 
 from agentd.worker.call.routing import CallOutput, reject, settle, skip
-from flowctl.broker.properties import MAX_BODY
 from flowctl.model.calls.messages import Failure, Gather
 from flowctl.model.calls.plug_messages import ABSENT
+from flowctl.model.calls.values import MAX_SENT, Value
 from flowctl.model.ids import child_call_id
 from flowctl.model.networks.flow import PlugKind, Track
 from flowctl.model.networks.limits import Retry
@@ -26,7 +26,7 @@ def test_a_result_goes_to_every_result_plug_and_to_no_error_plug() -> None:
         (COUNT.queue, b"[1]"),
     ]
     assert (done.call.status, done.call.outputs) == (CallStatus.FINISHED, 2)
-    assert done.result == b"[1]"
+    assert done.result == Value(b"[1]")
 
 
 def test_outputs_have_ids_that_a_repeat_makes_again() -> None:
@@ -60,12 +60,12 @@ def test_a_failure_without_an_error_plug_goes_to_the_dead_letters_with_its_reaso
 
 
 def test_an_output_that_no_broker_takes_is_a_failure_that_says_so() -> None:
-    large = b"x" * (MAX_BODY + 1)
+    large = b"x" * (MAX_SENT + 1)
     done = settle(route(SAVE, ALARM), message(), outcome(large), NOW, 0.5)
     assert [o.queue for o in done.outgoing] == [ALARM.queue]
     assert done.call.failure is not None
     assert done.call.failure.type == "TooLarge"
-    assert settle(route(), message(), outcome(large), NOW, 0.5).result == large
+    assert settle(route(), message(), outcome(large), NOW, 0.5).result == Value(large)
 
 
 def test_a_retry_goes_back_to_the_queue_it_came_from_with_its_next_attempt() -> None:

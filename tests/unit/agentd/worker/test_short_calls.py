@@ -19,6 +19,7 @@ from agentd.worker.executors.ended_calls import COLLECT_SECONDS, MAX_COLLECTED, 
 from agentd.worker.intake.prefetch import MeanDuration
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.values import JSON
 from tests import crews, first_release
 from tests.flows import NOW, item, plug, route
 from tests.stores import finished
@@ -42,7 +43,7 @@ class Stand(crews.Stand):
         self.give(items)
         self.turn_until(lambda: len(self.ended) == len(items))
         return [
-            json.loads(end.result) if end.content_type == "application/json" else end.result
+            json.loads(end.result.body) if end.result.content_type == JSON else end.result.body
             for _, end in self.ended
         ]
 

@@ -13,6 +13,7 @@ from flowctl.clock import SystemClock
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.plug_messages import ABSENT
+from flowctl.model.calls.values import Value
 from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.ids import alone
@@ -67,7 +68,9 @@ def test_the_same_call_twice_in_one_batch_runs_once() -> None:
 def test_with_accounts_a_reply_is_no_call() -> None:
     """Else a sender could name the queue of a socket that it may not call as the address for replies."""
     asked = delivery(3, reply_to="shop.parse.rows")
-    answer = Answer(id=asked.message.id, socket="other.echo", status=CallStatus.FINISHED, body=b"1")
+    answer = Answer(
+        id=asked.message.id, socket="other.echo", status=CallStatus.FINISHED, result=Value(b"1")
+    )
     sent = reply_message(asked.message, answer)
     assert sent.queue == asked.queue
     received = from_properties(to_properties(sent.message), sent.message.body)

@@ -81,7 +81,7 @@ def test_what_fits_passes_a_schema_as_it_is() -> None:
     through = node(ProcessorType.SCHEMA, schemas={"": '{"type": "object"}'})
     answer = desk(through).answer(item(through, body=b'{ "b":1e2,"a":[] }'), [])
     assert answer is not None
-    assert (answer.result, answer.failure) == (b'{ "b":1e2,"a":[] }', None)
+    assert (answer.result.body, answer.failure) == (b'{ "b":1e2,"a":[] }', None)
 
 
 def test_data_of_the_recipe_needs_no_executor() -> None:
@@ -89,7 +89,7 @@ def test_data_of_the_recipe_needs_no_executor() -> None:
     through = node(ProcessorType.DATA, inline=inline)
     answer = desk(through).answer(item(through), [])
     assert answer is not None
-    assert json.loads(answer.result) == [{"a": "1", "b": None}, {"a": "1", "b": "2"}]
+    assert json.loads(answer.result.body) == [{"a": "1", "b": None}, {"a": "1", "b": "2"}]
 
 
 def test_a_row_with_more_cells_than_the_header_fails_the_call() -> None:
@@ -124,7 +124,7 @@ def test_a_socket_that_waits_for_all_is_a_join_of_its_plugs() -> None:
 
 def slot(argument: str, body: bytes, content_type: str = "application/json") -> Slot:
     return Slot(
-        socket="s", key="", argument=argument, message=message(body=body), content_type=content_type
+        socket="s", key="", argument=argument, message=message(body=body, content_type=content_type)
     )
 
 
@@ -132,9 +132,9 @@ def test_values_of_several_types_meet_in_parts() -> None:
     through = replaced(route(inbound=plug("a.x", "parse.rows", argument="a")))
     call = item(through)
     complete(call, [slot("a", b"1"), slot("b", b"\xff\x00", "application/octet-stream")])
-    assert (call.named, call.body) == (True, b"1\xff\x00")
+    assert (call.named, call.input.body) == (True, b"1\xff\x00")
     assert call.parts == (("a", "application/json", 1), ("b", "application/octet-stream", 2))
     waits = replaced(through, waits=("p", "q"))
     call = item(waits)
     complete(call, [slot("p", b"1"), slot("q", b"[2]"), slot("gone", b"3")])
-    assert (call.named, call.body, call.parts) == (False, b"[1,[2]]", ())
+    assert (call.named, call.input.body, call.parts) == (False, b"[1,[2]]", ())

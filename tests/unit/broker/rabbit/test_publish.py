@@ -3,12 +3,12 @@ from __future__ import annotations
 import pytest
 from pika import BasicProperties
 
-from flowctl.broker.properties import MAX_BODY
 from flowctl.broker.rabbit.batch import Batch
 from flowctl.broker.rabbit.broker import RabbitBroker
 from flowctl.broker.rabbit.publish import PendingMessage, encode_messages
 from flowctl.errors import BrokerUnavailable, PublishFailed
 from flowctl.model.calls.messages import Outgoing
+from flowctl.model.calls.values import MAX_SENT
 from tests.inbox import message, outgoing
 from tests.servers.ports import free_port
 
@@ -26,7 +26,7 @@ def test_messages_go_out_durable_and_with_their_ids() -> None:
 
 
 def test_what_cannot_be_written_is_told_and_the_rest_goes() -> None:
-    huge, odd = message(b"x" * (MAX_BODY + 1)), message(plug="\ud800")
+    huge, odd = message(b"x" * (MAX_SENT + 1)), message(plug="\ud800")
     far, good = message(), message()
     items, reasons = encode_messages(
         [

@@ -1,0 +1,49 @@
+"""The values that calls receive and return, and the limits of their sizes in bytes."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+from flowctl.errors import TooLarge
+
+JSON = "application/json"
+TEXT = "text/plain"
+BYTES = "application/octet-stream"
+
+MAX_RECORDED_INPUT = 64 << 10
+"""An input in the record or the failure of its call; calls with a larger one cannot be repeated."""
+MAX_REPLIED = 64 << 10
+"""A result in a reply; the sender reads a larger one from the record."""
+MAX_SENT = 16 << 20
+"""A value in a message; RabbitMQ 4 refuses larger ones by default."""
+MAX_RESULT = 64 << 20
+"""A value that a function returns or yields."""
+MAX_YIELDED = 512 << 20
+"""All outputs of one call: the worker holds them until the call ends."""
+
+
+class Value(Struct, frozen=True, gc=False):
+    """A body with its content type.
+
+    Structs that label one value, such as `Message`, extend this class. They can be passed as a value without
+    a copy, and their JSON has `body` and `content_type` beside their other keys, as stored messages do.
+    """
+
+    body: bytes
+    content_type: str = JSON
+
+
+NULL = Value(b"null")
+
+
+def check_size(value: Value) -> None:
+    """Refuse a value that is larger than the brokers accept.
+
+    Raises:
+        TooLarge: it has more than `MAX_SENT` bytes.
+    """
+    if (size := len(value.body)) > MAX_SENT:
+        raise TooLarge(
+            f"a message of {size:,} bytes is over the limit of {MAX_SENT:,} ({MAX_SENT >> 20} MiB)",
+            remedy="store the data elsewhere and send its location",
+        )
