@@ -143,7 +143,7 @@ class ProcessorRunner:
         source: Any = DebuggedSource(self.source) if self.post_mortem else self.source
         interrupts.error = None
         with _interrupting(limit, ear):
-            main.answer(ear, self.screen, source, call_head(item), item.body)
+            main.answer(ear, self.screen, source, call_head(item), item.input.body)
         if isinstance(interrupts.error, CallCancelled):
             raise KeyboardInterrupt
         if self.screen.text:

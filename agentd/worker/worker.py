@@ -201,7 +201,7 @@ class Worker:
             outcome := end_if_paused(item, self._assignment, self._clock.now())
         ):
             return outcome
-        if item.content_type == BOUND and self._executors.pool.serving():
+        if item.input.content_type == BOUND and self._executors.pool.serving():
             bind(item, arguments_of(self._tasks, item.route.socket.spec.task))
         if item.checked or item.route.socket.name not in self._builtin.concerns:
             return None

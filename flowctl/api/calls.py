@@ -19,7 +19,8 @@ from flowctl.clock import within
 from flowctl.errors import InvalidInput, NotFound, TimedOut, Unavailable
 from flowctl.model.calls.call_queries import CancelledCall
 from flowctl.model.calls.calls import Answer
-from flowctl.model.calls.messages import Payload
+from flowctl.model.calls.messages import Payload, SendOptions
+from flowctl.model.calls.values import NULL
 from flowctl.model.cluster.access import Right, Token
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket
@@ -57,7 +58,7 @@ class Calls:
         if len(given) > MAX_KEY:
             raise InvalidInput(f"Idempotency-Key is longer than {MAX_KEY} characters")
         is_async = bool(_ASYNC.search(preference))
-        calls.TRACEPARENT.set(request.headers.get("traceparent", "")[:_TRACEPARENT])
+        traceparent = request.headers.get("traceparent", "")[:_TRACEPARENT]
 
         def permitted() -> Token:
             token = token_of(self._session, request)
@@ -73,11 +74,12 @@ class Calls:
             token = permitted()
             # With the token, as programs do not know the keys of others.
             key = f"{token.name} {given}" if given else ""
+            options = SendOptions(key=key, traceparent=traceparent)
             socket, payloads = self._checked_input(request, body, is_awaited=not is_async)
             if is_async:
-                return PendingCall(calls.send(self._session.control, socket, payloads, key=key))
+                return PendingCall(calls.send(self._session.control, socket, payloads, options))
             requester = self._session.requester
-            return requester.send(socket, payloads, key=key, will_wait=requester.is_idle)
+            return requester.send(socket, payloads, options, will_wait=requester.is_idle)
 
         seconds = self._wait_limit(preference)
         with within(seconds):
@@ -182,4 +184,5 @@ def _accepted(call_id: CallId) -> Response:
 def _result(answer: Answer) -> Response:
     calls.refuse_failed(answer)
     headers = {"Flowctl-Call": answer.id}
-    return Response(answer.body or b"null", headers=headers, media_type=answer.content_type)
+    result = answer.result or NULL
+    return Response(result.body, headers=headers, media_type=result.content_type)

@@ -15,6 +15,7 @@ from flowctl.api.problems import RejectedInput, UnsupportedType
 from flowctl.errors import InvalidInput, TooLarge
 from flowctl.model.calls.joining import needs, takes
 from flowctl.model.calls.messages import Payload
+from flowctl.model.calls.values import BYTES, TEXT
 from flowctl.model.networks.flow import Socket
 from flowctl.recipe.load import input_checks
 from flowctl.recipe.syntax.json_schema import Violation
@@ -90,7 +91,7 @@ def _values(socket: Socket, payloads: Sequence[Payload]) -> dict[str, object]:
 
 def refuse_impossible(socket: Socket, content_type: str, *, has_input: bool) -> None:
     """Refuse a request whose body cannot be the input of the function, or lacks it."""
-    if content_type.lower().startswith((calls.TEXT, calls.BYTES)) and not takes_text(socket):
+    if content_type.lower().startswith((TEXT, BYTES)) and not takes_text(socket):
         raise UnsupportedType(
             f'{socket.name} cannot read "{content_type}"', remedy="send application/json"
         )
@@ -121,9 +122,9 @@ def payloads_of(body: bytes, content_type: str, *, is_named: bool = False) -> Se
         InvalidInput: the body is not what its type says.
     """
     kind = content_type.partition(";")[0].strip().lower()
-    if kind == calls.BYTES:
+    if kind == BYTES:
         return [calls.bytes_payload(body)]
-    if kind == "text/plain":
+    if kind == TEXT:
         try:
             return [calls.text_payload(body.decode())]
         except UnicodeDecodeError as error:

@@ -17,6 +17,7 @@ from flowctl.client.values import value_of
 from flowctl.clock import within
 from flowctl.errors import NotFound, Refused, TimedOut, Unavailable
 from flowctl.model.calls.calls import Answer, Call
+from flowctl.model.calls.values import NULL
 from flowctl.model.networks.flow import Socket as Record
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.render.calls.traces import trace_text
@@ -148,7 +149,7 @@ class Handle:
         answer = self._pending.answer
         assert answer is not None
         calls.refuse_failed(answer)
-        return None if answer.body is None else value_of(answer.content_type, answer.body)
+        return value_of(answer.result or NULL)
 
     @property
     def call(self) -> Call:

@@ -68,7 +68,7 @@ def run_local(
         harvest, _ = local.execute(control, recipe, given, timeout=timeout)
     return LocalRun(
         results={
-            socket: [value_of(result.content_type, result.body) for result in found]
+            socket: [value_of(result) for result in found]
             for socket, found in harvest.results.items()
         },
         calls=harvest.count.calls,

@@ -28,6 +28,8 @@ from flowctl.client.values import payload
 from flowctl.clock import within
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.canvas import Funnel, Node, Parallel, Pipeline, Segment, Step
+from flowctl.model.calls.messages import SendOptions
+from flowctl.model.calls.values import JSON
 
 if TYPE_CHECKING:
     from flowctl.client.session import ClientSession
@@ -158,7 +160,9 @@ class Pattern(PatternPart):
         session = self._session()
         payloads = [payload(value) for value in values]
         network = session.settings.network
-        asked = session.requester.send_canvases(self.node, payloads, network=network, key=key)
+        asked = session.requester.send_canvases(
+            self.node, payloads, SendOptions(key=key), network=network
+        )
         return [Handle(session, pending) for pending in asked]
 
     def _stream(self, values: Iterable[object], ahead: int) -> Iterator[Handle]:
@@ -255,7 +259,7 @@ def bound(
 
 def _json(value: object) -> str:
     made = payload(value)
-    if made.content_type != "application/json":
+    if made.content_type != JSON:
         raise InvalidInput("bytes cannot be bound to a step", remedy="send them through it")
     return made.body.decode()
 

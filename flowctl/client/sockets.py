@@ -16,8 +16,7 @@ from flowctl.client.streams import handles
 from flowctl.client.values import payload
 from flowctl.clock import within
 from flowctl.errors import InvalidInput
-from flowctl.model.calls.messages import Payload
-from flowctl.model.ids import CallId
+from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.networks.embedding import EntrySocket
 from flowctl.model.networks.flow import Socket as Record
 from flowctl.services.calls import calls
@@ -107,7 +106,9 @@ class Socket(PatternPart):
         record, requester = self._find(is_awaited=True), self._session.requester
         _warn_of_options(record, {"key": bool(key), "timeout": timeout is not None}, stacklevel=4)
         will_wait = may_block or requester.is_idle
-        pending = requester.send(record, _payloads(value, named), key=key, will_wait=will_wait)
+        pending = requester.send(
+            record, _payloads(value, named), SendOptions(key=key), will_wait=will_wait
+        )
         return Handle(self._session, pending, record)
 
     def send(
@@ -127,7 +128,9 @@ class Socket(PatternPart):
         """
         record = self._find()
         _warn_of_options(record, {"key": bool(key), "delay": bool(delay)}, stacklevel=3)
-        ids = self._publish(record, _payloads(value, named), key=key, delay=delay)
+        payloads = _payloads(value, named)
+        options = SendOptions(key=key, delay=delay_seconds(delay))
+        ids = calls.send(self._session.control, record, payloads, options)
         return Handle(self._session, pending_of(record, ids), record)
 
     async def asend(
@@ -148,7 +151,8 @@ class Socket(PatternPart):
         if not payloads:
             return []
         record = self._find()
-        ids = self._publish(record, payloads, key=key, delay=delay)
+        options = SendOptions(key=key, delay=delay_seconds(delay))
+        ids = calls.send(self._session.control, record, payloads, options)
         return [Handle(self._session, pending_of(record, [call_id]), record) for call_id in ids]
 
     def backfill(self, start: datetime | str, end: datetime | str = "") -> list[datetime]:
@@ -178,13 +182,6 @@ class Socket(PatternPart):
 
     def _find(self, *, is_awaited: bool = False) -> Record:
         return self._session.socket(self._name, is_awaited=is_awaited)
-
-    def _publish(
-        self, record: Record, payloads: Sequence[Payload], *, key: str, delay: Duration
-    ) -> list[CallId]:
-        return calls.send(
-            self._session.control, record, payloads, key=key, delay=delay_seconds(delay)
-        )
 
 
 def _warn_of_options(record: Record, options: Mapping[str, bool], *, stacklevel: int) -> None:

@@ -11,8 +11,8 @@ from typing import Any
 
 from flowctl.errors import InvalidInput, Malformed
 from flowctl.model.calls.messages import Payload
+from flowctl.model.calls.values import BYTES, JSON, Value
 from flowctl.services.calls import json_text
-from flowctl.services.calls.calls import BYTES, JSON
 
 _REMEDY = "send JSON values or bytes"
 _encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
@@ -60,14 +60,15 @@ def _refuse_keys(value: object) -> None:
             waiting.extend(item)
 
 
-def value_of(content_type: str, body: bytes) -> Any:
+def value_of(result: Value) -> Any:
     """Return the Python value of a result: decoded JSON, text or bytes.
 
-    >>> value_of("application/json", b'{"b": 1.5}'), value_of("text/plain", b"hi")
+    >>> value_of(Value(b'{"b": 1.5}')), value_of(Value(b"hi", "text/plain"))
     ({'b': 1.5}, 'hi')
-    >>> value_of("image/png", b"\\x89PNG")
+    >>> value_of(Value(b"\\x89PNG", "image/png"))
     b'\\x89PNG'
     """
+    body, content_type = result.body, result.content_type
     if content_type == JSON:
         try:
             return json.loads(body)

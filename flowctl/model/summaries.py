@@ -11,7 +11,7 @@ from typing import Any
 from msgspec import Struct
 
 from flowctl.model.calls.calls import Call, Event, Result
-from flowctl.model.calls.inputs import Input
+from flowctl.model.calls.values import Value
 from flowctl.model.cluster.fleet import Agent, Lease
 from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.locks import Lock
@@ -252,7 +252,7 @@ class CallRecords(Struct, frozen=True):
     """All records of a call."""
 
     call: Call
-    given: Input | None
+    given: Value | None
     result: Result | None
     sent: Sequence[Call]
     """The calls that its outputs started."""

@@ -15,7 +15,8 @@ from flowctl.broker.base import Broker, QueueSpec
 from flowctl.broker.connect import open_broker
 from flowctl.config.settings import load
 from flowctl.errors import BrokerUnavailable, PublishFailed, Refused
-from flowctl.model.calls.messages import MOST_SENT
+from flowctl.model.calls.messages import SendOptions
+from flowctl.model.calls.values import MAX_SENT
 from flowctl.model.cluster.reports import Confirmation
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import Socket
@@ -58,7 +59,7 @@ def save(control: Control) -> Socket:
 
 def send(control: Control, socket: Socket, *values: int, delay: float = 0.0) -> list[CallId]:
     payloads = [calls.json_payload(str(value)) for value in values]
-    return calls.send(control, socket, payloads, delay=delay)
+    return calls.send(control, socket, payloads, SendOptions(delay=delay))
 
 
 def bodies(control: Control, queue: str, **page: int) -> list[int]:
@@ -185,9 +186,9 @@ def test_delayed_messages_are_counted_and_listed_after_ready_ones(
 def test_a_message_that_no_broker_takes_is_refused_when_it_is_sent(
     control: Control, save: Socket
 ) -> None:
-    payloads = [calls.json_payload("1"), calls.bytes_payload(b"x" * 4 * MOST_SENT + b"x")]
+    payloads = [calls.json_payload("1"), calls.bytes_payload(b"x" * 4 * MAX_SENT + b"x")]
     with pytest.raises(PublishFailed, match="too large"):
-        calls.send(control, save, payloads, delay=60)
+        calls.send(control, save, payloads, SendOptions(delay=60))
     assert counts(control, SAVE) == (0, 0)
 
 

@@ -6,6 +6,7 @@ import pytest
 
 from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import replays
 from flowctl.services.queues import queues
@@ -37,8 +38,8 @@ def ran(home: Home) -> Home:
         call(SECOND, "store.do", 3, 6, 7, parent=FIRST, plug="parse.do-store.do"),
         call(THIRD, "mail.do", 3, 4, 8, parent=FIRST, status=CallStatus.FAILED, failure=failure),
     ]
-    batch[0].given = keep("application/json", b'{"order": 17}')
-    batch[2].given = keep("application/json", b'{"to": ""}')
+    batch[0].given = keep(Value(b'{"order": 17}'))
+    batch[2].given = keep(Value(b'{"to": ""}'))
     home.control.store.traffic.commit(batch)
     flows = home.control.store.flows
     queues.declare(home.control, queues.specs_of(flows.sockets(), flows.plugs()))

@@ -4,6 +4,7 @@ import pytest
 
 from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import cancellations, replays
 from flowctl.services.queues import queues
@@ -24,7 +25,7 @@ def failed(home: Home) -> Home:
             f"{number:032x}", socket="parse.do", status=CallStatus.FAILED, failure=failure,
             run_id=f"{number:032x}",
         )  # fmt: skip
-        made.given = keep("application/json", b"[%d]" % number)
+        made.given = keep(Value(b"[%d]" % number))
         batch.append(made)
     home.control.store.traffic.commit(batch)
     home.control.broker.publish([stores.outgoing(f"{77:032x}", "shop.mail.do.dead")])

@@ -25,6 +25,7 @@ from flowctl.errors import FlowError
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.values import Value
 from flowctl.model.states import AgentStatus, CallStatus, Desired
 from flowctl.presenters import kinds
 from flowctl.presenters.selection import Selection
@@ -96,7 +97,7 @@ def _more(control: Control) -> None:
         stores.finished("f" * 32, network="shop", run_id="e" * 32, replays="e" * 32),
     ]
     for each in ended:
-        each.given = keep("application/json", b'{"n": 1}')
+        each.given = keep(Value(b'{"n": 1}'))
     control.store.traffic.commit(ended)
     cancellations.cancel_run(control, "d" * 32)
 

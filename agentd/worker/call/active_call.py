@@ -13,6 +13,7 @@ from agentd.worker.call.transcript import Transcript
 from flowctl.broker.base import Delivery
 from flowctl.model.calls.inputs import ARGUMENTS, StoredInput, keep
 from flowctl.model.calls.messages import Gather, Message, Outgoing
+from flowctl.model.calls.values import NULL, Value
 
 DOUBTED_AFTER = 3
 """Redeliveries of a message after which its call is suspect."""
@@ -26,9 +27,8 @@ class ActiveCall(Struct):
     message: Message
     route: Route
     received_at: datetime
-    body: bytes = b""
+    input: Value = NULL
     """The input of the function; a join combines it from several messages."""
-    content_type: str = "application/json"
     named: bool = False
     """The body is an object of argument names and values."""
     parts: tuple[tuple[str, str, int], ...] = ()
@@ -108,17 +108,15 @@ class ActiveCall(Struct):
         """Return the input of the call for its record."""
         if self.parts:
             return StoredInput()
-        return keep(ARGUMENTS if self.named else self.content_type, self.body)
+        return keep(Value(self.input.body, ARGUMENTS) if self.named else self.input)
 
 
 def active_call_of(delivery: Delivery, route: Route, received_at: datetime) -> ActiveCall:
     """Return the call for a delivery."""
     message = delivery.message
-    item = ActiveCall([delivery.tag], message, route, received_at, body=message.body)
+    item = ActiveCall([delivery.tag], message, route, received_at, input=message)
     item.redelivered = delivery.redelivered
     item.suspect = delivery.deliveries > DOUBTED_AFTER
     if message.content_type == ARGUMENTS:
-        item.named = True
-    else:
-        item.content_type = message.content_type
+        item.input, item.named = Value(message.body), True
     return item

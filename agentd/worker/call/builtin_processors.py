@@ -17,6 +17,7 @@ from agentd.worker.call.routing import CallEnd
 from flowctl import decoding
 from flowctl.clock import Clock
 from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.values import JSON, Value
 from flowctl.model.networks.flow import Argument, Plug, ProcessorSpec, Socket
 from flowctl.model.networks.naming import leaves_network, named_target
 from flowctl.model.networks.nodes import (
@@ -55,9 +56,9 @@ class BuiltinProcessors:
         if spec.schemas and (violations := _violations(item, arguments)):
             return self._outcome(failure=input_checks.schema_failure(violations))
         if type_ in CANVASES or type_ is ProcessorType.SCHEMA:
-            return self._outcome(result=item.body, content_type=item.content_type)
+            return self._outcome(result=item.input)
         if type_ is ProcessorType.GATE and not spec.task:
-            passed = self._outcome(result=item.body, content_type=item.content_type)
+            passed = self._outcome(result=item.input)
             passed.routes = [PASS]
             return passed
         if spec.inline is not None and spec.inline.kind is not InlineKind.URL:
@@ -70,7 +71,7 @@ class BuiltinProcessors:
 
     def _emitted(self, inline: Inline) -> CallEnd:
         try:
-            return self._outcome(result=self._object(inline))
+            return self._outcome(result=Value(self._object(inline)))
         except ValueError as error:
             return self._outcome(failure=Failure(type=type(error).__name__, message=str(error)))
 
@@ -94,11 +95,11 @@ def _values(item: ActiveCall, arguments: Sequence[Argument]) -> Mapping[str, Any
     if item.parts:
         start, values = 0, {}
         for name, content_type, size in item.parts:
-            if content_type == "application/json":
-                values[name] = decoding.json_value(item.body[start : start + size])
+            if content_type == JSON:
+                values[name] = decoding.json_value(item.input.body[start : start + size])
             start += size
         return values
-    value = decoding.json_value(item.body)
+    value = decoding.json_value(item.input.body)
     return input_checks.values_by_name(
         item.route.socket.spec, arguments, value, is_named=item.named
     )

@@ -30,8 +30,7 @@ def replies_of(
         socket=call.socket,
         status=call.status,
         failure=call.failure,
-        content_type=finished.content_type,
-        body=finished.result if call.status is CallStatus.FINISHED else None,
+        result=finished.result if call.status is CallStatus.FINISHED else None,
         times=_times(item, call, *commit) if TIMES in item.message.extra else None,
     )
     return [(message, answer) for message in asked]

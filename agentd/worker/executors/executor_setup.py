@@ -18,14 +18,13 @@ from agentd.worker.call.builtin_processors import overrides
 from agentd.worker.call.masking import Mask
 from agentd.worker.executors import spare_executor
 from agentd.worker.executors.executors import Executor, Launch
+from flowctl.model.calls.values import MAX_RESULT
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Argument, ProcessorSpec, SourceKind, Task
 from flowctl.model.networks.nodes import ProcessorType
 
 OUTPUT_CAP = 1024 * 1024
 """Maximum bytes of printed output that an executor sends for one call."""
-FRAME_CAP = 64 * 1024 * 1024
-"""Maximum bytes of one result."""
 
 
 def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
@@ -54,7 +53,7 @@ def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
         | overrides(spec, assignment.sockets),
         "memory_in_use": assignment.processor.spec.memory,
         "output_cap": OUTPUT_CAP,
-        "frame_cap": FRAME_CAP,
+        "frame_cap": MAX_RESULT,
     }
 
 

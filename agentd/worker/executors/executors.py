@@ -112,14 +112,14 @@ class Executor:
     def send_call(self, item: ActiveCall) -> None:
         """Queue the frames of a call; what it shares with the previous call is not sent again."""
         if item.parts or item.message.due or not self.reads_short_calls:
-            self.send(Kind.CALL, call_head(item), item.body)
+            self.send(Kind.CALL, call_head(item), item.input.body)
             return
-        if item.route is not self._route or (item.content_type, item.named) != self._input:
-            self._route, self._input = item.route, (item.content_type, item.named)
+        if item.route is not self._route or (item.input.content_type, item.named) != self._input:
+            self._route, self._input = item.route, (item.input.content_type, item.named)
             self.send(Kind.ROUTE, call_head(item))
         message = item.message
         head = message.id, message.run_id, message.attempt, message.parent
-        self._unsent += pack(_SHORT_CALL, head, item.body)
+        self._unsent += pack(_SHORT_CALL, head, item.input.body)
         self._due += 1
 
     def recall(self) -> list[ActiveCall]:
@@ -210,7 +210,7 @@ def call_head(item: ActiveCall) -> dict[str, Any]:
     head = {
         "id": message.id,
         "task": route.socket.spec.task,
-        "content_type": item.content_type,
+        "content_type": item.input.content_type,
         "named": item.named,
         "plugs": route.plug_names,
         "context": {

@@ -15,12 +15,11 @@ from agentd.worker.call.transcript import Transcript
 from flowctl.clock import Clock
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.values import JSON, MAX_YIELDED, Value
 from flowctl.model.networks.flow import SourceKind
 
 log = logging.getLogger("call")
 
-MAX_YIELDED = 512 << 20
-"""Maximum bytes of the outputs of one call: the worker holds them all until it ends."""
 _OUTPUT = 256
 """Overhead of an output in bytes."""
 
@@ -48,12 +47,13 @@ def handle_frame(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd | None
 def done(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd:
     """Return the outcome in a DONE frame."""
     head, now = frame.head, clock.now()
-    outcome = CallEnd(item.started_at or now, now, float(head["duration"]), frame.body)
+    result = Value(frame.body, str(head.get("content_type", JSON)))
+    outcome = CallEnd(item.started_at or now, now, float(head["duration"]), result)
     outcome.outputs = item.outputs
     if item.transcript:
         outcome.printed = _printed(item, is_killed=False)
     if "content_type" in head:
-        outcome.content_type, outcome.routes = str(head["content_type"]), head.get("routes")
+        outcome.routes = head.get("routes")
         if head.get("generator"):
             outcome.scatter, outcome.outputs = True, item.outputs or []
     return outcome

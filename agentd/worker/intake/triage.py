@@ -21,8 +21,9 @@ from flowctl.errors import Malformed
 from flowctl.model.calls.joining import Arrival
 from flowctl.model.calls.messages import Failure, Message, Outgoing
 from flowctl.model.calls.plug_messages import ABSENT
+from flowctl.model.calls.values import Value
 from flowctl.model.cluster.placement import Assignment
-from flowctl.model.ids import CallId, RunId, derived_id
+from flowctl.model.ids import CallId, derived_id
 from flowctl.model.networks.flow import Plug, Socket, Task
 
 log = logging.getLogger(__name__)
@@ -164,7 +165,7 @@ class Triage:
     def _broken(self, broken: Broken, route: Route) -> tuple[ActiveCall, Failure]:
         # The same bytes from the same queue get the same id, so that a redelivery is not a second call.
         call_id = CallId(derived_id("broken", broken.queue, broken.body.hex()))
-        message = Message(id=call_id, run_id=RunId(call_id), body=broken.body)
+        message = Message.first(call_id, Value(broken.body))
         item = ActiveCall([broken.tag], message, route, self._clock.now())
         return item, Failure(type="malformed", message=broken.reason)
 

@@ -33,8 +33,9 @@ from flowctl.cli.frame.streams import tell
 from flowctl.errors import CallFailed, InvalidInput, TimedOut
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.canvas import Node
-from flowctl.model.calls.messages import Payload
-from flowctl.model.ids import CallId
+from flowctl.model.calls.messages import Payload, SendOptions
+from flowctl.model.calls.values import JSON, NULL, Value
+from flowctl.model.ids import CallId, new_id
 from flowctl.model.networks.flow import Socket
 from flowctl.recipe.syntax.times import seconds
 from flowctl.render.basics.table import builtin
@@ -105,27 +106,28 @@ def call(
     limit = seconds(timeout)
     if is_timed and (each or is_async or canvases.written(socket)):
         raise InvalidInput("--timing needs one socket and one call to wait for")
+    options = SendOptions(key=key)
     if each:
         if arg:
             raise InvalidInput("--each cannot be combined with --arg")
-        _call_each(session, socket, data, form=form_of(text, raw), limit=limit, key=key)
+        _call_each(session, socket, data, options, form=form_of(text, raw), limit=limit)
         return
     payloads = read_payloads(data, form=form_of(text, raw), arguments=arg or [])
     if canvas := canvases.written(socket):
-        _call_canvas(session, canvas, payloads, limit, key=key, is_async=is_async)
+        _call_canvas(session, canvas, payloads, options, limit, is_async=is_async)
         return
     with session.control(timeout=limit) as control:
-        target = piping.target_of(control, socket, key)
+        target = piping.target_of(control, socket)
         (chosen,) = balancing.balanced(control, target.sockets, 1)
-        ids = target.ids(range(len(payloads)))
+        ids = target.ids(key, range(len(payloads)))
         if is_async:
-            calls.send(control, chosen, payloads, key=key, ids=ids)
+            calls.send(control, chosen, payloads, options, ids=ids)
             _show_ids(session, [(call_id, chosen) for call_id in ids])
             return
         will_wait = calls.is_recorded(control, chosen)
         times = timing.begin(control) if is_timed else None
         pending = Requester(control).send(
-            chosen, payloads, key=key, ids=ids, times=times, will_wait=will_wait
+            chosen, payloads, options, ids=ids, times=times, will_wait=will_wait
         )
         answer = _await(session, control, pending, limit)
         with timing.shown(control, times):
@@ -136,18 +138,18 @@ def _call_canvas(
     session: Session,
     canvas: Node,
     payloads: list[Payload],
+    options: SendOptions,
     limit: float,
     *,
-    key: str,
     is_async: bool,
 ) -> None:
     network = session.settings.network
     _refuse_arguments(payloads)
     with session.control(timeout=limit) as control:
         if is_async:
-            _show_roots(session, canvases.send(control, canvas, payloads, network=network, key=key))
+            _show_roots(session, canvases.send(control, canvas, payloads, options, network=network))
             return
-        (pending,) = Requester(control).send_canvases(canvas, payloads, network=network, key=key)
+        (pending,) = Requester(control).send_canvases(canvas, payloads, options, network=network)
         _print_answer(session, _await(session, control, pending, limit))
 
 
@@ -165,12 +167,14 @@ def _show_roots(session: Session, ids: Sequence[CallId]) -> None:
 
 
 def _call_each(
-    session: Session, name: str, data: str | None, *, form: Form, limit: float, key: str
+    session: Session, name: str, data: str | None, options: SendOptions, *, form: Form, limit: float
 ) -> None:
     with session.control() as control:
-        target = piping.target_of(control, name, key)
+        target = piping.target_of(control, name)
         with piping.Results(session.flags) as results:
-            failed = piping.call_each(results, control, target, data, form=form, limit=limit)
+            failed = piping.call_each(
+                results, control, target, data, options, form=form, limit=limit
+            )
     if failed:
         raise typer.Exit(exit_codes.FAILED)
 
@@ -206,23 +210,23 @@ def _print_answer(session: Session, answer: Answer) -> None:
         if answer.failure and answer.failure.traceback:
             tell(answer.failure.traceback.rstrip("\n") + "\n")
         raise
-    _write(session, answer.content_type, answer.body or b"")
+    _write(session, answer.result or NULL)
 
 
-def _write(session: Session, content_type: str, body: bytes) -> None:
+def _write(session: Session, result: Value) -> None:
     """Write a result: text and bytes unmodified, JSON in the output format."""
     if session.flags.output in (OutputFormat.YAML, OutputFormat.JSON):
-        show_document(body_value(content_type, body), session.flags)
+        show_document(body_value(result), session.flags)
     elif session.flags.output is OutputFormat.CSV:
-        value = body_value(content_type, body)
+        value = body_value(result)
         show_rows(value if isinstance(value, list) else [value], session.flags)
     elif sys.stdout.isatty():
-        emit(harmless(body.decode(errors="replace")).rstrip("\n") + "\n")
-    elif content_type == calls.JSON:
-        emit_json(body.decode(errors="replace").rstrip("\n") + "\n")
+        emit(harmless(result.body.decode(errors="replace")).rstrip("\n") + "\n")
+    elif result.content_type == JSON:
+        emit_json(result.body.decode(errors="replace").rstrip("\n") + "\n")
     else:
         sys.stdout.flush()
-        sys.stdout.buffer.write(body)
+        sys.stdout.buffer.write(result.body)
         sys.stdout.buffer.flush()
 
 
@@ -262,7 +266,8 @@ def send(
     if broadcast and key:
         raise InvalidInput("a broadcast takes no --key", remedy="send to each socket")
     with session.control() as control, item_writer("sent", session.flags) as show:
-        sender = Sender(control, socket, canvas, show, key, seconds(delay), broadcast)
+        options = SendOptions(key=key, delay=seconds(delay), run_id=new_id() if broadcast else "")
+        sender = Sender(control, socket, canvas, show, options, broadcast)
         if is_streamed:
             send_lines(sender, data, form)
         else:

@@ -91,9 +91,7 @@ def peek(
             say(session.flags, f"{name} is waiting: {why}")
         if full and session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
             for message in found:
-                emit(
-                    f"{message.id}  {message.content_type}\n{pretty(message.body, message.content_type)}\n\n"
-                )
+                emit(f"{message.id}  {message.content_type}\n{pretty(message)}\n\n")
             return
         show_table(messages(found, control.clock.now()), session.flags)
 

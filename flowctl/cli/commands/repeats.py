@@ -39,7 +39,6 @@ from flowctl.recipe.syntax.times import moment
 from flowctl.render.basics.table import tables
 from flowctl.render.calls.call_tables import errors as errors_view
 from flowctl.services.calls import calls, replays
-from flowctl.services.calls.calls import JSON
 from flowctl.services.calls.replays import Choice, Repeat
 from flowctl.services.control import Control
 from flowctl.services.editing.editor import edited as in_editor
@@ -298,7 +297,7 @@ def _edited(control: Control, call: Call) -> Payload:
             "the input is not text", remedy="replace it with --input @FILE"
         ) from error
     after = in_editor(json.dumps(value, indent=2, ensure_ascii=False) + "\n", ".json")
-    return Payload(body=calls.json_payload(after).body, content_type=JSON)
+    return calls.json_payload(after)
 
 
 def _told(session: Session, control: Control, found: list[Repeat], done: str) -> None:

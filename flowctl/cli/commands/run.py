@@ -178,7 +178,7 @@ def _control(session: Session, *, here: bool, keep: bool) -> Iterator[Control]:
 
 def _show(session: Session, harvest: run_recipe.RunResults) -> None:
     values = {
-        socket: [body_value(result.content_type, result.body) for result in found]
+        socket: [body_value(result) for result in found]
         for socket, found in harvest.results.items()
     }
     rows = [{"socket": name, "result": value} for name in values for value in values[name]]

@@ -14,7 +14,8 @@ from flowctl.cli.frame.output import emit_json, say, show_rows
 from flowctl.clock import within
 from flowctl.errors import CallFailed, InvalidInput, TimedOut
 from flowctl.model.calls.calls import Answer
-from flowctl.model.calls.messages import MOST_SENT, Payload
+from flowctl.model.calls.messages import Payload, SendOptions
+from flowctl.model.calls.values import JSON, MAX_SENT, NULL
 from flowctl.model.networks.flow import Socket
 from flowctl.render.basics.table import builtin
 from flowctl.render.calls.call_tables import body_value
@@ -48,9 +49,9 @@ def payloads_of(stream: BinaryIO, form: Callable[[bytes], Payload]) -> Iterator[
 
     def checked(line: bytes) -> Payload:
         payload = form(line)
-        if len(payload.body) > MOST_SENT:
+        if len(payload.body) > MAX_SENT:
             raise InvalidInput(
-                f"{len(payload.body):,} bytes are over the limit of {MOST_SENT >> 20} MiB",
+                f"{len(payload.body):,} bytes are over the limit of {MAX_SENT >> 20} MiB",
                 remedy="send a path or URL of the data instead",
             )
         return payload
@@ -62,13 +63,13 @@ def payloads_of(stream: BinaryIO, form: Callable[[bytes], Payload]) -> Iterator[
     return calls.line_payloads(lines, checked)
 
 
-def target_of(control: Control, word: str, key: str = "") -> balancing.Target:
+def target_of(control: Control, word: str) -> balancing.Target:
     """Return the socket with a name, or all sockets that run `function/MODULE.TASK`."""
     kind, slash, rest = word.partition("/")
     if slash and kind in ("function", "functions"):
-        return balancing.target_of(control, rest, key)
+        return balancing.target_of(control, rest)
     socket = sockets.find(control, rest if slash and kind in ("socket", "sockets", "so") else word)
-    return balancing.Target(sockets=[socket], scope=socket.queue, key=key)
+    return balancing.Target(sockets=[socket], scope=socket.queue)
 
 
 def ids_of(lines: Iterable[str]) -> Iterator[str]:
@@ -131,6 +132,7 @@ def call_each(
     control: Control,
     target: balancing.Target,
     data: str | None,
+    options: SendOptions,
     *,
     form: Callable[[bytes], Payload],
     limit: float,
@@ -148,9 +150,9 @@ def call_each(
     try:
         for position, payload in enumerate(payloads_of(open_input(data, flight.on_idle), form)):
             chosen = chosen or deque(balancing.balanced(control, target.sockets, AHEAD))
-            ids = target.ids([position])
+            ids = target.ids(options.key, [position])
             with within(limit or None):
-                flight.add(requester.send(chosen.popleft(), [payload], key=target.key, ids=ids))
+                flight.add(requester.send(chosen.popleft(), [payload], options, ids=ids))
             flight.print(AHEAD - 1)
     except InvalidInput:
         flight.print(0)
@@ -181,13 +183,13 @@ class Results:
         except CallFailed as error:
             say(self._flags, f"failed: {error.message}")
             return True
-        body = answer.body or b""
+        result = answer.result or NULL
         if self._flags.output is OutputFormat.CSV:
-            self._rows.append(body_value(answer.content_type, body))
-        elif answer.content_type == calls.JSON:
-            emit_json(body.decode(errors="replace").replace("\n", " ") + "\n")
+            self._rows.append(body_value(result))
+        elif result.content_type == JSON:
+            emit_json(result.body.decode(errors="replace").replace("\n", " ") + "\n")
         else:
-            value = body_value(answer.content_type, body)
+            value = body_value(result)
             emit_json(json.dumps(builtin(value), ensure_ascii=False) + "\n")
         sys.stdout.flush()
         return False

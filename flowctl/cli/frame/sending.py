@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from flowctl.cli.frame import piping
 from flowctl.cli.frame.line_input import open_input
@@ -11,8 +11,7 @@ from flowctl.cli.frame.payloads import Form
 from flowctl.clock import Clock
 from flowctl.errors import InvalidInput, PublishFailed
 from flowctl.model.calls.canvas import Node
-from flowctl.model.calls.messages import Payload
-from flowctl.model.ids import new_id
+from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.render.basics.table import Document
 from flowctl.services.calls import balancing, canvases
 from flowctl.services.control import Control
@@ -32,12 +31,9 @@ class Sender:
     address: str
     canvas: Node | None
     show: Callable[[Sequence[Document]], None]
-    key: str = ""
-    delay: float = 0.0
+    options: SendOptions
     broadcast: bool = False
     sent: int = 0
-    run_id: str = field(default_factory=new_id)
-    """The run of a broadcast."""
     _last_ids: tuple[str, ...] = ()
 
     def send(self, payloads: Sequence[Payload]) -> None:
@@ -47,26 +43,22 @@ class Sender:
         else:
             network = self.control.settings.network
             ids = canvases.send(
-                self.control, self.canvas, payloads, network=network, key=self.key, first=self.sent
+                self.control, self.canvas, payloads, self.options, network=network, first=self.sent
             )
             self.show([{"id": call_id} for call_id in ids])
         self.sent += len(payloads)
 
     def _send_to_sockets(self, payloads: Sequence[Payload]) -> None:
         # Looked up for each batch: the network may change while the input is open.
-        control, target = self.control, piping.target_of(self.control, self.address, self.key)
+        control, target = self.control, piping.target_of(self.control, self.address)
         if (self.broadcast or len(target.sockets) > 1) and any(part.argument for part in payloads):
             raise InvalidInput("--arg needs one socket", remedy="name the socket")
-        ids = target.ids(range(self.sent, self.sent + len(payloads)))
+        ids = target.ids(self.options.key, range(self.sent, self.sent + len(payloads)))
         try:
             if self.broadcast:
-                sent = balancing.broadcast(
-                    control, target.sockets, payloads, delay=self.delay, run_id=self.run_id
-                )
+                sent = balancing.broadcast(control, target.sockets, payloads, self.options)
             else:
-                sent = balancing.send(
-                    control, target.sockets, payloads, key=self.key, ids=ids, delay=self.delay
-                )
+                sent = balancing.send(control, target.sockets, payloads, self.options, ids=ids)
         except PublishFailed as error:
             if len(target.sockets) == 1:
                 name = target.sockets[0].name

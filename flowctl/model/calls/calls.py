@@ -8,6 +8,7 @@ from msgspec import Struct
 
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.timing import WorkerTimes
+from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
 
@@ -50,12 +51,10 @@ class Call(Struct, frozen=True):
         return has_ended and not self.worker and self.started_at is None
 
 
-class Result(Struct, frozen=True, kw_only=True):
+class Result(Value, frozen=True, kw_only=True):
     """The result of a call."""
 
     call_id: CallId
-    content_type: str
-    body: bytes
 
 
 class Answer(Struct, frozen=True, kw_only=True):
@@ -66,9 +65,8 @@ class Answer(Struct, frozen=True, kw_only=True):
     """`processor.socket`."""
     status: CallStatus
     failure: Failure | None = None
-    content_type: str = "application/json"
-    body: bytes | None = None
-    """The result; None if there is none, or if only the record contains it."""
+    result: Value | None = None
+    """None if there is none, or if only the record contains it."""
     times: WorkerTimes | None = None
     """Set if the sender requested it."""
 

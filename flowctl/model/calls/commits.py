@@ -10,6 +10,7 @@ from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.canvas import Launch
 from flowctl.model.calls.inputs import StoredInput
 from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
 
@@ -18,8 +19,7 @@ class Finished(Struct, kw_only=True):
     """The commit of one delivery: the record of the call, its result and the messages it sends."""
 
     call: Call
-    result: bytes | None = None
-    content_type: str = "application/json"
+    result: Value | None = None
     outgoing: tuple[Outgoing, ...] = ()
     events: tuple[Event, ...] = ()
     given: StoredInput = StoredInput()

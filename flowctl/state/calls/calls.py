@@ -12,7 +12,8 @@ from peewee import JOIN, SQL, Case, fn
 from flowctl.errors import InvalidInput, NotFound, StateDenied
 from flowctl.model.calls.call_queries import SORTED_AT_ONCE, CallFilter, InputRate, RunCount
 from flowctl.model.calls.calls import Call, Result
-from flowctl.model.calls.inputs import Input, restore
+from flowctl.model.calls.inputs import restore
+from flowctl.model.calls.values import JSON, Value
 from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
 from flowctl.model.summaries import RunRow
 from flowctl.state.calls.cancels import forget_cancelled
@@ -143,7 +144,7 @@ class Calls(Repository):
         return load(self.database, Result, ResultRow, *where, order=(ResultRow.call_id,))
 
     @reading
-    def input(self, call_id: str) -> Input | None:
+    def input(self, call_id: str) -> Value | None:
         """Return the input of a call, or None if it was not recorded."""
         rows = select(self.database, [CallRow.input, CallRow.input_type], CallRow.id == call_id)
         return restore(*rows[0]) if rows else None
@@ -273,7 +274,7 @@ class Calls(Repository):
                 CallRow.network == network,
                 CallRow.at >= since,
                 CallRow.finished_at.is_null(False),
-                ResultRow.content_type == "application/json",
+                ResultRow.content_type == JSON,
                 fn.LENGTH(ResultRow.body) <= _SHORT,
             )
             .order_by(CallRow.at.desc())
@@ -312,7 +313,7 @@ class Calls(Repository):
         return [
             (
                 _call(row[:cut]),
-                Result(**dict(zip(names, row[cut:], strict=True))) if row[cut] else None,
+                Result(**dict(zip(names, row[cut:], strict=True))) if row[-1] else None,
             )
             for row in self.database.rows(query)
         ]

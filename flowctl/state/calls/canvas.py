@@ -35,9 +35,10 @@ from flowctl.model.calls.canvas import (
 )
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.messages import Failure, Outgoing
+from flowctl.model.calls.values import NULL, Value
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
-from flowctl.planning.canvas import Value, at, complete_child, complete_list, enter, fail_child
+from flowctl.planning.canvas import at, complete_child, complete_list, enter, fail_child
 from flowctl.planning.canvas_transaction import Arrival, CanvasChanges, Place
 from flowctl.state.calls.commit import BEGINNING, COLUMNS, CommitRepository, call_row
 from flowctl.state.calls.outbox import Outbox, put
@@ -107,8 +108,8 @@ class Canvases(CommitRepository, Outbox):
         turn = CanvasChanges(self.database.clock.now())
         launches = [outcome.launch for outcome in told if outcome.launch]
         for launch in launches:
-            value = Value(launch.body, launch.content_type)
-            turn.follow(launch.canvas, enter(launch.canvas.program, (), value), launch.canvas.id)
+            moves = enter(launch.canvas.program, (), launch.input)
+            turn.follow(launch.canvas, moves, launch.canvas.id)
         if ended := begun - {launch.canvas.id for launch in launches}:
             forget_canvases(self.database, sorted(ended))
         self._settle(turn, told)
@@ -177,8 +178,7 @@ class Canvases(CommitRepository, Outbox):
         if call.status is CallStatus.FINISHED:
             if is_failed:
                 self._clear_failures(canvas, [pointer.path])
-            value = Value(step.result or b"null", step.content_type)
-            turn.follow(canvas, complete_child(program, pointer.path, value), call.id)
+            turn.follow(canvas, complete_child(program, pointer.path, step.result or NULL), call.id)
         elif call.status in (CallStatus.FAILED, CallStatus.CANCELLED) and call.failure:
             # A cancelled step fails its canvas; a canvas that was cancelled as a whole is already deleted.
             turn.follow(canvas, fail_child(program, pointer.path, call.failure), call.id)
@@ -270,7 +270,7 @@ class Canvases(CommitRepository, Outbox):
                 self.database, patterns_of(self.database, [canvas.id]), CallStatus.CANCELLED, now
             )
         close_patterns(self.database, [canvas.id], CallStatus.FINISHED, now)
-        turn.answers.append(answer_of(canvas, value.body, value.content_type))
+        turn.answers.append(answer_of(canvas, value))
         sent = CallRow.outputs + bool(canvas.exit)
         update(
             self.database, CallRow, [CallRow.id == canvas.id], size=len(value.body), outputs=sent

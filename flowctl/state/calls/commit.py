@@ -262,7 +262,7 @@ def _has_delay(outcome: Finished) -> bool:
 
 
 def _results(items: Iterable[Finished]) -> Rows:
-    rows = [(e.call.id, e.content_type, e.result) for e in items if e.result is not None]
+    rows = [(e.call.id, e.result.content_type, e.result.body) for e in items if e.result]
     return Rows(("call_id", "content_type", "body"), rows)
 
 

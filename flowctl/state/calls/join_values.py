@@ -25,10 +25,7 @@ from flowctl.state.db.traffic_tables import IS_UNRUN, FiringRow, SlotRow
 Held = tuple[str, Slot]
 """A value, and the call that contributed it."""
 
-_FIRED = (
-    "SELECT call_id, position, socket, key, argument, message, content_type"
-    " FROM firing WHERE call_id = {0}"
-)
+_FIRED = "SELECT call_id, position, socket, key, argument, message FROM firing WHERE call_id = {0}"
 _WAITING = "SELECT call_id FROM slot WHERE call_id = {0}"
 _OVER = ", ".join(f"'{status}'" for status in sorted(TERMINAL))
 _ENDED = f"SELECT id FROM call WHERE id = {{0}} AND status IN ({_OVER}) AND NOT {IS_UNRUN}"
@@ -49,12 +46,15 @@ def held(database: Database, *where: Any, limit: int | None = None) -> list[Held
     return [(call, Slot(**dict(zip(names, row, strict=True)))) for call, *row in rows]
 
 
-def slot_of(socket: str, key: str, argument: str, message: Any, content_type: str) -> Slot:
+def slot_of(socket: str, key: str, argument: str, message: Any) -> Slot:
     """Return a value from its columns as the database returns them."""
     decoded = SlotRow.message.python_value(message)
-    return Slot(
-        socket=socket, key=key, argument=argument, message=decoded, content_type=content_type
-    )
+    return Slot(socket=socket, key=key, argument=argument, message=decoded)
+
+
+def _row(slot: Slot) -> dict[str, Any]:
+    """Return the columns of a value; earlier releases read its content type from a separate one."""
+    return structs.asdict(slot) | {"content_type": slot.message.content_type}
 
 
 def answered(database: Database, calls: Sequence[str]) -> dict[CallId, list[Slot] | None]:
@@ -89,10 +89,10 @@ def write(
     used = {call for values in fired.values() for call, _ in values} | spent
     stored = [arrival for call, arrival in fresh.items() if call not in spent]
     take(database, sorted(spent - fresh.keys()))
-    rows = [structs.asdict(arrival.slot) | {"call_id": arrival.call.id} for arrival in stored]
+    rows = [_row(arrival.slot) | {"call_id": arrival.call.id} for arrival in stored]
     insert_many(database, SlotRow, rows)
     rows = [
-        structs.asdict(slot) | {"call_id": call, "position": position}
+        _row(slot) | {"call_id": call, "position": position}
         for call, values in fired.items()
         for position, (owner, slot) in enumerate(values)
         if owner not in moved

@@ -37,7 +37,7 @@ _BETWEEN = (
     " WHERE socket = {0} AND key = {1} AND argument > {2} AND argument < {3} LIMIT 1"
 )
 _OLDEST = (
-    "SELECT seq, call_id, socket, key, argument, message, content_type FROM slot"
+    "SELECT seq, call_id, socket, key, argument, message FROM slot"
     " WHERE socket = {0} AND key = {1} AND argument = {2} ORDER BY seq LIMIT {3}"
 )
 

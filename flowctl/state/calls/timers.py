@@ -13,7 +13,8 @@ from typing import Any
 from msgspec import structs
 from peewee import SQL, Tuple, fn
 
-from flowctl.model.calls.messages import Message, Outgoing, Timer
+from flowctl.model.calls.messages import Message, Outgoing, SendOptions, Timer
+from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, alone
 from flowctl.model.networks.naming import is_trash
 from flowctl.state.calls.outbox import KEY, forget, keys, put, put_timers
@@ -153,9 +154,8 @@ class Timers(Repository):
         where, order = TimerRow.message_id == message_id, (TimerRow.in_trash,)
         rows = select(self.database, (*fields, *payload), where, order=order, limit=1)
         for queue, due_at, attempt, run_id, *whole in rows:
-            bare = Message(
-                id=CallId(message_id), run_id=run_id, attempt=attempt, body=b"", content_type=""
-            )
+            bare = Message.first(CallId(message_id), Value(b"", ""), SendOptions(run_id=run_id))
+            bare = structs.replace(bare, attempt=attempt)
             return Timer(queue, whole[0] if whole else bare, due_at)
         return None
 

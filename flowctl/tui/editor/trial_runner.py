@@ -95,7 +95,7 @@ class TrialRunner:
         if start.socket not in sockets_of(spec, owner(start.socket)):
             return []
         payload = self._last[start.address]
-        text = body_text(payload.content_type, payload.body)
+        text = body_text(payload)
         shown = line((f"run {start.socket} again with ", Tone.NOTE), text)
         return [(shown, partial(self._run, start, payload))]
 
@@ -142,7 +142,7 @@ class TrialRunner:
         """Return the line of an input, which runs the socket with it."""
         payload = item.payload
         shown = line(
-            f"{body_text(payload.content_type, payload.body)}  ",
+            f"{body_text(payload)}  ",
             (item.status, tone_of("status", item.status) if item.id else Tone.DIM),
             (f"  {item.id[:12]}", Tone.DIM),
         )

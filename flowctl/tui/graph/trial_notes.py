@@ -131,16 +131,16 @@ def _sent(found: Records, results: Mapping[str, Result | None]) -> str:
     given, call = found[0].given, found[0].call
     result = results.get(call.parent) if call.parent else None
     if result and (given is None or given.content_type == ARGUMENTS):
-        return body_text(result.content_type, result.body)
+        return body_text(result)
     return _given(found[0])
 
 
 def _given(records: CallRecords) -> str:
     given = records.given
-    return body_text(given.content_type, given.body) if given else "a value"
+    return body_text(given) if given else "a value"
 
 
 def _returned(records: CallRecords) -> str:
     """Return the result of a call, or its status if there is none."""
     result = records.result
-    return body_text(result.content_type, result.body) if result else records.call.status.value
+    return body_text(result) if result else records.call.status.value

@@ -12,7 +12,7 @@ from textual.message import Message
 
 from flowctl.errors import FlowError
 from flowctl.model.calls.call_queries import CallFilter
-from flowctl.model.calls.inputs import Input
+from flowctl.model.calls.values import Value
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.model.summaries import CallRecords
 from flowctl.presenters import kinds
@@ -152,7 +152,7 @@ class Repeating(View):
         self.main_screen.ask(Question(sign="run again with: ", done=done, start=event.text))
 
 
-def _editable(given: Input) -> str:
+def _editable(given: Value) -> str:
     """Return an input as one line of JSON; empty if that is not possible."""
     try:
         text = json.dumps(json.loads(given.body), ensure_ascii=False)
