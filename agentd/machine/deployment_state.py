@@ -25,7 +25,7 @@ from agentd.machine.exit_reasons import describe_exit, truncate
 from agentd.machine.inputs import BuiltEnvironment, Key, Version, WorkerReport
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import HALTED, DeploymentStatus, Desired
-from flowctl.planning.backoff import retry_delay
+from flowctl.system.backoff import Backoff
 
 KILLED_BY_USER = "was killed by a user"
 """Not a failure of the worker: the next one starts at once and it does not count as a crash."""
@@ -410,5 +410,5 @@ def delay_retry(
 ) -> None:
     """Delay the next attempt: exponential backoff with full jitter, capped."""
     state.failures += 1
-    longest = retry_delay(limits.backoff, limits.max_backoff, state.failures, 0.0)
+    longest = Backoff(limits.backoff, limits.max_backoff).delay(state.failures)
     state.retry_at = now + longest * jitter()

@@ -22,6 +22,7 @@ from agentd.provisioning.build_errors import reason_in
 from agentd.system.files import sync_folder
 from flowctl.clock import Clock
 from flowctl.errors import BuildFailed
+from flowctl.system.polling import poll
 
 WAIT_SECONDS = 1800.0
 """Seconds that a builder waits for another builder of the same target."""
@@ -251,20 +252,14 @@ def _lock_of(target: Path) -> Path:
 
 
 def _lock(number: int, target: Path, clock: Clock, wait: float) -> None:
-    deadline = clock.monotonic() + wait
-    pause = Event()
-    while True:
-        try:
+    for _ in poll(0.05, timeout=wait, clock=clock):
+        with suppress(BlockingIOError):
             fcntl.flock(number, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            if clock.monotonic() >= deadline:
-                raise BuildFailed(
-                    f"another process has been building {target} for {wait:g} s",
-                    remedy=f"find the process that holds {_lock_of(target)}",
-                ) from None
-            pause.wait(0.05)
-        else:
             return
+    raise BuildFailed(
+        f"another process has been building {target} for {wait:g} s",
+        remedy=f"find the process that holds {_lock_of(target)}",
+    )
 
 
 def _remove_leftovers(target: Path) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 import select
 import signal
-import socket
 import threading
 from collections.abc import Callable, Container
 from pathlib import Path
@@ -26,6 +25,7 @@ from flowctl.errors import FlowError
 from flowctl.model.cluster.placement import Assignment
 from flowctl.process import wakeup
 from flowctl.process.hardening import keep_capabilities
+from flowctl.system.waker import Waker
 
 _log = logging.getLogger(__name__)
 BUILDS_AT_ONCE = 2
@@ -65,7 +65,7 @@ class Watcher(threading.Thread):
         """Reports messages in these queues, and in no others, for an idle deployment."""
         self._epoll = select.epoll()
         self._keys: dict[int, Key] = {}
-        self._signals, self._wakeup = socket.socketpair()
+        self._signals = Waker()
         self._numbers: tuple[signal.Signals, ...] = ()
         self._wakeup_pipe = -1
 
@@ -77,12 +77,10 @@ class Watcher(threading.Thread):
     def watch_signals(self, *numbers: signal.Signals) -> None:
         """Report these signals; call it from the main thread."""
         self._numbers = numbers
-        self._signals.setblocking(False)
-        self._wakeup.setblocking(False)
         self._epoll.register(self._signals, select.EPOLLIN)
         for number in numbers:
             signal.signal(number, _ignore)
-        signal.set_wakeup_fd(self._wakeup.fileno(), warn_on_full_buffer=False)
+        self._signals.wake_on_signals()
 
     def watch_pipe(self, wakeup_pipe: Path) -> None:
         """Report changes of status files; without the pipe they are seen at the next tick."""
@@ -103,7 +101,7 @@ class Watcher(threading.Thread):
                     self._inbox.put(ProcessEnded(self._keys.pop(number)))
 
     def _read_signals(self) -> None:
-        for number in self._signals.recv(64):
+        for number in self._signals.drain():
             if number in self._numbers:  # the others have a handler that does their work
                 self._inbox.put(SignalReceived(number))
 

@@ -18,6 +18,7 @@ from agentd.machine.inputs import Key, MessageArrived
 from agentd.supervisor.event_sources import QueueItem
 from flowctl.broker.base import Broken, Broker, Delivery, Subscription
 from flowctl.errors import FlowError
+from flowctl.system.polling import poll
 
 if TYPE_CHECKING:
     from flowctl.services.control import Control
@@ -74,14 +75,13 @@ class IdleQueues:
                 self._subscription.add(queues)
 
     def _subscribe(self, broker: Broker) -> Subscription:
-        never = threading.Event()
-        while True:
+        for _ in poll(RETRY_INTERVAL):
             try:
                 # Of each queue, one message at most is held here.
                 return broker.consume([], prefetch=1, on_delivery=self._return, name=self._name)
             except FlowError as error:
                 _log.warning("cannot watch the queues of idle deployments: %s", error)
-                never.wait(RETRY_INTERVAL)
+        raise AssertionError
 
     def _forget(self, keys: Iterable[Key]) -> None:
         """Watch the queues of these deployments no longer, except those that others share."""

@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 import math
-import threading
 from collections.abc import Callable
 
 from msgspec import Struct
 
 from flowctl.clock import Clock, until_deadline
 from flowctl.errors import Refused, TimedOut
+from flowctl.system.backoff import Backoff
+from flowctl.system.polling import poll
 
 LONGER = "increase --timeout"
-SHORTEST = 0.005
-LONGEST = 0.1
+PAUSES = Backoff(0.005, 0.1, factor=1.5)
 GRACE = 5.0
 """Seconds that an obstacle must last: daemons may be starting, and may not have seen a change yet."""
 
@@ -41,7 +41,7 @@ def until(
     *,
     timeout: float = 0.0,
     on_change: Callable[[str], None] = lambda _sentence: None,
-    longest: float = LONGEST,
+    longest: float = PAUSES.cap,
 ) -> str:
     """Call `probe` until its condition is true, with growing pauses; return its last sentence.
 
@@ -52,9 +52,8 @@ def until(
         TimedOut: the time is up; the message contains the last sentence.
         Refused: an obstacle prevents the condition.
     """
-    began, pause, sentence = clock.monotonic(), SHORTEST, ""
-    blocked_at, never = math.inf, threading.Event()
-    while True:
+    began, sentence, blocked_at = clock.monotonic(), "", math.inf
+    for _ in poll(PAUSES._replace(cap=longest)):
         state, now = probe(), clock.monotonic()
         if state.done:
             return state.sentence
@@ -67,5 +66,4 @@ def until(
         if (timeout and now - began >= timeout) or not until_deadline():
             spent = timeout or round(now - began, 1)
             raise TimedOut(f"after {spent:g} s: {sentence}", remedy=state.remedy)
-        never.wait(pause)
-        pause = min(pause * 1.5, longest)
+    raise AssertionError

@@ -20,10 +20,10 @@ from flowctl.errors import Conflict, FlowError, Misconfigured
 from flowctl.model.calls.call_events import Mark
 from flowctl.model.calls.calls import Event
 from flowctl.model.ids import derived_id
-from flowctl.planning.backoff import retry_delay
 from flowctl.services.control import Control
 from flowctl.services.monitoring import stream
 from flowctl.services.monitoring.stream import EventFilter
+from flowctl.system.backoff import Backoff
 from schedulerd.monitoring import event_sinks, otlp
 
 log = logging.getLogger(__name__)
@@ -80,7 +80,7 @@ class Adaptor:
         if not self.trouble:
             self._since = now
         self._failures += 1
-        pause = retry_delay(2.0, _MAX_RETRY_DELAY, self._failures, 0.0)
+        pause = Backoff(2.0, _MAX_RETRY_DELAY).delay(self._failures)
         self._next = now + pause
         said = error.message if isinstance(error, FlowError) else f"{type(error).__name__}: {error}"
         self.trouble = said

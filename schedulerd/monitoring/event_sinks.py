@@ -11,10 +11,12 @@ from urllib.parse import urlsplit
 import msgspec
 
 from flowctl.errors import Misconfigured, Unavailable
+from flowctl.system.backoff import Backoff
+from flowctl.system.polling import poll
 
 _TIMEOUT = (3.05, 10.0)
 """Seconds to connect, and between two bytes of the answer."""
-_ATTEMPTS = 4
+_ATTEMPTS, _PAUSES = 4, Backoff(0.6, 5.0)
 
 
 def to_file(url: str, documents: Sequence[dict[str, Any]]) -> None:
@@ -43,28 +45,26 @@ def _append(file: FileIO, lines: bytes) -> None:
 def to_webhook(url: str, documents: Sequence[dict[str, Any]]) -> None:
     """Post documents as JSON lines to the URL after `webhook+`; any status below 300 is success."""
     import requests  # slow to import, and few clusters have a webhook
-    import stamina
 
     place = url.removeprefix("webhook+")
     body = b"".join(msgspec.json.encode(document) + b"\n" for document in documents)
-    try:
-        for attempt in stamina.retry_context(
-            on=requests.RequestException, attempts=_ATTEMPTS, wait_initial=0.2, timeout=30.0
-        ):
-            with attempt:
-                answer = requests.post(
-                    place,
-                    data=body,
-                    headers={"Content-Type": "application/x-ndjson"},
-                    timeout=_TIMEOUT,
-                    allow_redirects=False,
-                )
-                if not answer.ok or answer.is_redirect:
-                    raise requests.HTTPError(f"it answers {answer.status_code}")
-    except requests.HTTPError as error:
-        raise Unavailable(f"the webhook refused the events: {error}") from error
-    except requests.RequestException as error:
-        raise Unavailable(f"the webhook refused the events: {reason_of(error)}") from None
+    reason = ""
+    for _ in poll(_PAUSES, attempts=_ATTEMPTS, timeout=30.0, jitter=0.5):
+        try:
+            answer = requests.post(
+                place,
+                data=body,
+                headers={"Content-Type": "application/x-ndjson"},
+                timeout=_TIMEOUT,
+                allow_redirects=False,
+            )
+        except requests.RequestException as error:
+            reason = reason_of(error)
+        else:
+            if answer.ok and not answer.is_redirect:
+                return
+            reason = f"it answers {answer.status_code}"
+    raise Unavailable(f"the webhook refused the events: {reason}")
 
 
 def reason_of(error: Exception) -> str:

@@ -19,6 +19,7 @@ from flowctl import CallFailed, Flow, funnel, parallel, pipeline, segment
 from flowctl.client import Pattern
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import replies
+from flowctl.system.backoff import Backoff
 from tests.cluster import PATIENCE, Cluster, until
 from tests.stage import STEPS, Stage, stage
 
@@ -123,7 +124,7 @@ def test_canvases_in_python(scene: Stage) -> None:
 
 def test_a_result_is_sent_to_the_caller(scene: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
     """Without a reply, the caller would find the result only in the records, much later."""
-    monkeypatch.setattr(replies, "SELDOM", (10 * PATIENCE, 10 * PATIENCE))
+    monkeypatch.setattr(replies, "SLOW_POLL", Backoff(10 * PATIENCE, 10 * PATIENCE))
     with Flow("sums") as flow:
         assert (flow.a.inc | flow.b.inc)(1, timeout=PATIENCE) == 3
         assert (flow.a.inc | flow.b.inc | flow.a.inc)(1, timeout=PATIENCE) == 4

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import logging
 import select
-import socket
 import sqlite3
 import threading
 from collections.abc import Sequence
@@ -31,6 +30,7 @@ from flowctl.broker.embedded.wire import unpack
 from flowctl.broker.embedded.writer import Writer
 from flowctl.clock import Clock
 from flowctl.errors import BrokerUnavailable, Malformed
+from flowctl.system.waker import Waker
 
 _log = logging.getLogger(__name__)
 
@@ -63,9 +63,7 @@ class DeliveryThread:
         self._reader = reader
         self._clock = clock
         self._name = name
-        self._wake_out, self._wake_in = socket.socketpair()
-        self._wake_out.setblocking(False)
-        self._wake_in.setblocking(False)
+        self._waker = Waker()
         self.offers = OfferReceiver(writer, clock)
         self.consumers = Consumers(writer, self.offers, self.wake)
         writer.claims = self.consumers.claim
@@ -100,8 +98,7 @@ class DeliveryThread:
         """Wake the thread."""
         if threading.get_ident() == self._claiming:
             return  # it looks for deliveries and due messages next
-        with suppress(OSError):
-            self._wake_in.send(b"w")
+        self._waker.wake()
 
     def close(self) -> None:
         """Return all messages and end the thread."""
@@ -117,8 +114,7 @@ class DeliveryThread:
             with suppress(BrokerUnavailable):
                 self._writer.call(lambda tx: sessions.leave(tx, session), PATIENCE)
         self._leave_presence()
-        self._wake_in.close()
-        self._wake_out.close()
+        self._waker.close()
 
     def _run(self) -> None:
         try:
@@ -140,15 +136,15 @@ class DeliveryThread:
     def _sleep(self) -> list[Offer]:
         """Wait for something to do, and claim new messages; return the new offers."""
         poller = select.poll()
-        poller.register(self._wake_out, select.POLLIN)
+        poller.register(self._waker, select.POLLIN)
         if self._presence is not None:
             poller.register(self._presence.socket, select.POLLIN)
         for descriptor in self.offers.descriptors():
             poller.register(descriptor, select.POLLIN)
         ready = dict(poller.poll(self._time_left(self.offers.write_due()) * 1000))
         # More than one read is rarely needed: the rest ends the next sleep at once.
-        if ready.pop(self._wake_out.fileno(), None):
-            self._wake_out.recv(4096)
+        if ready.pop(self._waker.fileno(), None):
+            self._waker.drain()
         # Offers are read before notifications, so that all messages published before them are claimed below.
         offers = self.offers.read(ready)
         if ready and self._heard():

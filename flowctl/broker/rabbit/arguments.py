@@ -27,6 +27,7 @@ from flowctl.errors import (
     QueueMismatch,
 )
 from flowctl.model.calls.messages import BROKER_REASONS
+from flowctl.system.backoff import Backoff
 
 DUE = "flowctl.due"
 """The exchange that routes a delayed message to its queue."""
@@ -122,7 +123,7 @@ def reconnect_ceiling(failures: int, outage: float) -> float:
     In the first minute of an outage it stays short, so that a restarted broker is found quickly.
     """
     ceiling = 3.0 if outage < 60 else 10.0
-    return min(ceiling, 0.1 * (1 << min(failures, 10)))
+    return Backoff(0.1, ceiling).delay(failures + 1)
 
 
 UNTRUSTED = (

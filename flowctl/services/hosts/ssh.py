@@ -8,7 +8,6 @@ host share one connection. Fabric runs them and passes on their output.
 from __future__ import annotations
 
 import os
-import random
 import re
 import select
 import shlex
@@ -21,6 +20,8 @@ from tempfile import TemporaryDirectory
 from typing import IO, Any
 
 from flowctl.errors import Denied, FlowError, Misconfigured, Refused, TimedOut, Unavailable
+from flowctl.system.backoff import Backoff
+from flowctl.system.polling import poll
 
 PATIENCE = 20.0
 """Seconds for a host to accept the login."""
@@ -32,7 +33,7 @@ _POLL = 0.05
 """Seconds between two looks at a running command; the default of fabric is costly with many hosts."""
 _LOOK = 500
 """Milliseconds after which a silent command is checked for being given up."""
-_PAUSES = (0.5, 1.0, 2.0, 4.0, 8.0, 8.0, 8.0)
+_PAUSES = Backoff(0.5, 8.0)
 """Maximum seconds before each new attempt if the server refuses more connections at once."""
 _OWN = ("error: ", "try: ")
 """The prefixes of the error messages of flowctl."""
@@ -303,22 +304,20 @@ def _connect(command: Sequence[str], address: str) -> subprocess.Popen[bytes]:
 
     So it also ends if this program is killed.
     """
-    never, pauses = threading.Event(), iter(_PAUSES)
-    while True:
+    complaint: str | None = None
+    for _ in poll(_PAUSES, attempts=8, jitter=0.5):
         connection = subprocess.Popen(
             [*command, shlex.join(["sh", "-c", f"echo {_READY.decode()}; exec cat >/dev/null"])],
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
             # Without a terminal, jump hosts cannot prompt either.
             start_new_session=True, env=os.environ | {"SSH_ASKPASS_REQUIRE": "never"},
         )  # fmt: skip
-        said = _await_login(connection)
-        if said is None:
+        complaint = _await_login(connection)
+        if complaint is None:
             return connection
-        is_busy = _BUSY.search(said) and not _CAUSE.search(said)
-        pause = next(pauses, None) if is_busy else None
-        if pause is None:
-            raise explain(said, address)
-        never.wait(random.uniform(pause / 2, pause))
+        if not _BUSY.search(complaint) or _CAUSE.search(complaint):
+            break
+    raise explain(complaint or "", address)
 
 
 def _await_login(connection: subprocess.Popen[bytes]) -> str | None:

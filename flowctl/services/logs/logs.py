@@ -10,7 +10,6 @@ import heapq
 import json
 import os
 import re
-import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 from operator import attrgetter
@@ -26,6 +25,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.networks.naming import nearest
 from flowctl.services.control import Control
+from flowctl.system.polling import poll
 from flowctl.text.formatting import first_of
 from flowctl.text.terminal_text import settled, without_sequences
 
@@ -128,8 +128,7 @@ def follow(
     offsets = {file: file.stat().st_size for file in files(folder, wanted)}
     seen: dict[str, None] = {}
     since = control.clock.now()
-    never = threading.Event()
-    while True:
+    for _ in poll(_PAUSE):
         found = files(folder, wanted)
         fresh = [line for file in found for line in _grown(file, offsets, wanted)]
         fresh += others()
@@ -140,7 +139,6 @@ def follow(
         if batch := in_order(line for line in fresh if matches(line)):
             yield batch
         since = max(since, control.clock.now() - timedelta(seconds=30))
-        never.wait(_PAUSE)
 
 
 def files(folder: Path, wanted: Filter) -> list[Path]:

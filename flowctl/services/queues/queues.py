@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
-from threading import Event
 
 from msgspec import structs
 
@@ -30,6 +29,8 @@ from flowctl.services.queues import orphaned_queues, queue_contents, trash
 from flowctl.services.queues.bulk_move import LogLine, ignore_progress, move_all
 from flowctl.services.queues.cancelled_runs import letters_to_send
 from flowctl.services.queues.orphaned_queues import LEFT
+from flowctl.system.backoff import Backoff
+from flowctl.system.polling import poll
 from flowctl.text.formatting import plural
 
 MOST_KNOWN = 2_000
@@ -347,8 +348,7 @@ def return_letters(control: Control, dead: str, letters: Iterable[Message]) -> d
 def send_again(control: Control, dead: str, target: str, ids: Sequence[str]) -> int:
     """Send dead letters to a queue and return how many."""
     # With RabbitMQ a queue seems empty while another process, such as the scheduler, reads it.
-    for pause in (0.0, 0.2, 1.0) if ids else ():
-        Event().wait(pause)
+    for _ in poll(Backoff(0.2, 1.0, factor=5.0), attempts=3) if ids else ():
         # Reopen the record first: an outcome of a call recorded as failed would be ignored.
         control.store.traffic.reopen(ids)
         if count := queue_contents.move(control, dead, target, ids=ids):

@@ -7,12 +7,12 @@ listeners also poll, at long intervals while `hears` is true.
 from __future__ import annotations
 
 import select
-import socket
 import threading
 from collections.abc import Callable
 from contextlib import closing
 
 from flowctl.state.db.drivers import Channel, Driver
+from flowctl.system.waker import Waker
 
 RETRY_DELAY = 2.0
 """Seconds between attempts to listen."""
@@ -27,11 +27,11 @@ class ChangeListener(threading.Thread):
         """Whether the connection for notifications is open, and not through a pooler."""
         self._driver = driver
         self._act = act
-        self._open, self._end = socket.socketpair()
+        self._waker = Waker()
 
     def run(self) -> None:
         """Listen until `close`, reconnecting when needed."""
-        with self._open:
+        with closing(self._waker):
             over = False
             while not over:
                 try:
@@ -44,11 +44,11 @@ class ChangeListener(threading.Thread):
     def _pause(self) -> bool:
         """Wait before another attempt; return whether `close` was called."""
         poll = select.poll()
-        poll.register(self._open, select.POLLIN)
+        poll.register(self._waker, select.POLLIN)
         return bool(poll.poll(1000 * RETRY_DELAY))
 
     def _attend(self, channel: Channel) -> bool:
-        self.hears, end = channel.is_reliable, self._open.fileno()
+        self.hears, end = channel.is_reliable, self._waker.fileno()
         poll = select.poll()
         poll.register(channel, select.POLLIN)
         poll.register(end, select.POLLIN)
@@ -62,5 +62,5 @@ class ChangeListener(threading.Thread):
     def close(self) -> None:
         """Stop listening."""
         self.hears = False
-        self._end.close()
+        self._waker.wake()
         self.join(5.0)

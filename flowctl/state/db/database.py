@@ -10,13 +10,11 @@ the transaction before the unit is repeated, so that a compare-and-set never con
 
 from __future__ import annotations
 
-import random
 import threading
 import weakref
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import cache, partial, wraps
-from itertools import count
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from flowctl.clock import TOLERANCE, Clock, ClusterClock, SystemClock, time_left
@@ -25,8 +23,11 @@ from flowctl.forking import PATIENCE as FORK_PATIENCE
 from flowctl.forking import ProcessBound, notice
 from flowctl.state.db.account_payloads import PayloadsHidden, with_visible_parts
 from flowctl.state.db.drivers import PATIENCE, Driver, Kind, Mode
+from flowctl.system.backoff import Backoff
+from flowctl.system.polling import poll
 
 T = TypeVar("T")
+_RETRIES, _JITTER = Backoff(0.04, 0.5), 0.75
 P = ParamSpec("P")
 R = TypeVar("R", bound="Repository")
 CLOCK_INTERVAL = 10.0
@@ -95,7 +96,6 @@ class Database(ProcessBound):
         self.clock = clock
         self._wanted = wanted
         self._timer = SystemClock()
-        self._pause = threading.Event()
         self._clock_due = 0.0
         self._hides_payloads = False
         self.lost_at: float | None = None
@@ -211,7 +211,7 @@ class Database(ProcessBound):
         self._shared = _Session(self.driver)
 
     def _persist(self, session: _Session, work: Callable[[], T], mode: Mode, deadline: float) -> T:
-        for attempt in count(1):
+        for _ in poll(_RETRIES, jitter=_JITTER):
             try:
                 value = self._once(session, work, mode)
             except _Unknown as lost:
@@ -222,7 +222,6 @@ class Database(ProcessBound):
             else:
                 self.lost_at = None
                 return value
-            self._wait(attempt)
         raise AssertionError
 
     def _once(self, session: _Session, work: Callable[[], T], mode: Mode) -> T:
@@ -320,7 +319,7 @@ class Database(ProcessBound):
         """Query the state of a transaction until the database answers; None if it never does."""
         deadline = self._timer.monotonic() + time_left(PATIENCE)
         session.hang_up()
-        for attempt in count(1):
+        for _ in poll(_RETRIES, jitter=_JITTER):
             try:
                 session.connect()
                 with self.driver.at_work():
@@ -330,12 +329,7 @@ class Database(ProcessBound):
                 fate = None
             if fate is not None or self._timer.monotonic() >= deadline:
                 return fate
-            self._wait(attempt)
         raise AssertionError
-
-    def _wait(self, attempt: int) -> None:
-        longest = min(0.5, 0.02 * 2 ** min(attempt, 6))
-        self._pause.wait(random.uniform(longest / 4, longest))
 
 
 class representable:  # noqa: N801 - used like a function, as `contextlib.suppress`

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import select
 import selectors
-import socket
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
@@ -17,6 +16,7 @@ from itertools import count
 
 from flowctl.clock import SystemClock
 from flowctl.process.turns import Turn
+from flowctl.system.waker import Waker
 
 LONGEST = 5.0
 """Maximum seconds between two turns."""
@@ -78,23 +78,21 @@ class IOLoop:
         self._epoll: select.epoll | EventSelector = (
             select.epoll() if self._sees_changes else EventSelector()
         )
-        self._wake_out, self._wake_in = socket.socketpair()
+        self._waker = Waker()
         self._handlers: dict[int, tuple[Callable[[int, int], object], int]] = {}
         """Handler and awaited events by descriptor."""
         self._callbacks: deque[Callable[[], object]] = deque()
         self._timers: list[tuple[float, int, Timer]] = []
         self._numbers = count()
         self._cancelled = 0
-        self._turn = Turn(self._wake)
+        self._turn = Turn(self._waker.wake)
         self._is_stopping = False
-        for end in (self._wake_out, self._wake_in):
-            end.setblocking(False)
-        self.add_handler(self._wake_out.fileno(), self._on_wake, self.READ)
+        self.add_handler(self._waker.fileno(), self._on_wake, self.READ)
 
     @property
     def descriptors(self) -> set[int]:
         """The descriptors of all connections."""
-        return self._handlers.keys() - {self._wake_out.fileno()}
+        return self._handlers.keys() - {self._waker.fileno()}
 
     @property
     def is_mine(self) -> bool:
@@ -112,13 +110,13 @@ class IOLoop:
     def _act(self, act: Callable[[], object]) -> None:
         act()
         if self._callbacks or self._turn.lasts_beyond(self._next_timer()):
-            self._wake()
+            self._waker.wake()
 
     def add_callback(self, callback: Callable[[], object]) -> None:
         """Run `callback` soon in the thread of the loop; thread-safe."""
         self._callbacks.append(callback)
         if not self.is_mine:
-            self._wake()
+            self._waker.wake()
 
     def start(self) -> None:
         """Run until `stop`; an exception of a callback ends it, too, and it may be started again."""
@@ -133,20 +131,19 @@ class IOLoop:
     def stop(self) -> None:
         """End `start` after the present turn."""
         self._is_stopping = True
-        self._wake()
+        self._waker.wake()
 
     def close(self) -> None:
         """Release all resources; later calls have no effect."""
         self._handlers.clear()  # the descriptors are free for others, and a fork severs `descriptors`
         self._epoll.close()
-        self._wake_out.close()
-        self._wake_in.close()
+        self._waker.close()
 
     def abandon(self) -> None:
         """Run nothing any more: a forked child does not have the thread of the loop."""
-        self._turn = Turn(self._wake)
+        self._turn = Turn(self._waker.wake)
         self._handlers.clear()  # as in `close`: the child may fork, too
-        self._wake_in.close()
+        self._waker.close()
 
     def call_later(self, delay: float, callback: Callable[[], object]) -> Timer:
         """Run `callback` after `delay` seconds; only in a thread that has the turn."""
@@ -210,9 +207,5 @@ class IOLoop:
     def _next_timer(self) -> float:
         return self._timers[0][0] if self._timers else float("inf")
 
-    def _wake(self) -> None:
-        with suppress(OSError):  # full: it wakes up anyway; closed: nothing is left to do
-            self._wake_in.send(b"\0")
-
     def _on_wake(self, _number: int, _events: int) -> None:
-        self._wake_out.recv(4096)
+        self._waker.drain()

@@ -1,0 +1,1 @@
+"""Basic operations that exist once for all packages: atomic writes, waking, backoff, polling, processes."""
