@@ -4,24 +4,21 @@ from __future__ import annotations
 
 import os
 import selectors
-import socket
 from collections.abc import Callable
-from contextlib import suppress
 from pathlib import Path
 
 from flowctl.process import wakeup
+from flowctl.system.waker import Waker
 
 
 class Wakeup:
-    """A socket pair for threads of this process and a named pipe for the agent."""
+    """A `Waker` for threads of this process and a named pipe for the agent."""
 
     def __init__(
         self, selector: selectors.BaseSelector, pipe: str, rung: Callable[[], None]
     ) -> None:
-        self._wake, self._bell = socket.socketpair()
-        self._wake.setblocking(False)
-        self._bell.setblocking(False)
-        selector.register(self._wake, selectors.EVENT_READ, None)
+        self._waker = Waker()
+        selector.register(self._waker, selectors.EVENT_READ, None)
         self._rung = rung
         self._pipe = wakeup.try_open_pipe(Path(pipe)) if pipe else -1
         if self.is_connected:
@@ -34,8 +31,7 @@ class Wakeup:
 
     def ring(self) -> None:
         """Wake the worker's thread; may be called from any thread and from a signal handler."""
-        with suppress(OSError):  # full: a wake-up is pending already; closed: the worker has ended
-            self._bell.send(b"\0")
+        self._waker.wake()
 
     def handle_events(self, number: int) -> None:
         """Read pending wake-ups from one of the two."""
@@ -43,11 +39,10 @@ class Wakeup:
             wakeup.drain(number)
             self._rung()
         else:
-            self._wake.recv(65536)
+            self._waker.drain()
 
     def close(self) -> None:
         """Close both; `ring` does nothing from now on."""
-        self._wake.close()
-        self._bell.close()
+        self._waker.close()
         if self.is_connected:
             os.close(self._pipe)

@@ -7,10 +7,12 @@ from collections.abc import Sequence
 from agentd.worker.call.exceptions import classes_of, is_covered
 from flowctl.model.calls.messages import Failure, Message
 from flowctl.model.networks.flow import Processor
-from flowctl.planning.backoff import retry_delay
+from flowctl.system.backoff import Backoff
 
 CRASH_ATTEMPTS = 3
 """Number of times that a call may crash its executor before it fails."""
+_JITTER, _MAX_JITTER = 0.25, 0.5
+"""Largest share, and most seconds, added to a delay, so that calls that failed together are retried apart."""
 _FINAL = frozenset({"malformed", "schema", "rejected"})
 """Failures that another attempt would repeat."""
 _CRASHES = frozenset({"killed", "memory"})
@@ -33,4 +35,5 @@ def next_attempt(
         return None
     if rule.on and not is_covered(failure.type, classes or classes_of(failure.type), rule.on):
         return None
-    return retry_delay(rule.backoff, rule.cap, message.attempt, jitter)
+    delay = Backoff(rule.backoff, rule.cap).delay(message.attempt)
+    return min(rule.cap, delay + min(_JITTER * delay, _MAX_JITTER) * jitter)

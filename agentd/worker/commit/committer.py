@@ -40,10 +40,12 @@ from flowctl.model.calls.joining import Arrival
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.services.calls import replies
 from flowctl.services.control import Control
+from flowctl.system.backoff import Backoff
+from flowctl.system.polling import poll
 
 T = TypeVar("T")
 
-_RETRY_DELAYS = (0.05, 5.0)
+_RETRY_DELAYS = Backoff(0.05, 5.0)
 """First and longest delay, in seconds, between attempts while state or broker are unavailable."""
 MARK_SENT_INTERVAL = 1.0
 """Seconds for which published messages may stay in the outbox; after 5 s the scheduler resends them."""
@@ -382,18 +384,15 @@ class Committer:
 
     def _retry(self, act: Callable[[], T]) -> T | None:
         """Repeat `act` until the state answers; give up only when stopping."""
-        delay = _RETRY_DELAYS[0]
-        while True:
+        for _ in poll(_RETRY_DELAYS, stop=self._stopping):
             try:
                 value = act()
             except Unavailable as error:
                 self._set_error(str(error))
-                if self._stopping.wait(delay):
-                    return None
-                delay = min(delay * 2, _RETRY_DELAYS[1])
             else:
                 self._set_error("")
                 return value
+        return None
 
     def _set_error(self, why: str) -> None:
         if bool(why) != self._has_error:

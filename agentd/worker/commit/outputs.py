@@ -20,11 +20,10 @@ from agentd.worker.call.active_call import ActiveCall
 from flowctl.errors import PublishFailed
 from flowctl.model.calls.messages import Outgoing
 from flowctl.services.control import Control
+from flowctl.system.backoff import Backoff
 
-SHORTEST = 0.02
-"""Seconds until the next attempt at a queue that accepted messages the last time."""
-LONGEST = 0.15
-"""Maximum seconds between attempts, so that messages continue soon after a queue has room."""
+_PAUSES = Backoff(0.02, 0.15, factor=1.5)
+"""Seconds between attempts at a full queue: short, so that messages continue soon after it has room."""
 LATE = 1.0
 """Seconds after which outputs count as late; the scheduler resends what is in the outbox for 5 s."""
 MAX_RETRY_BATCH = 256
@@ -58,9 +57,15 @@ class _QueueBacklog:
     waiting: deque[_Waiting] = field(default_factory=deque)
     offer: int = 1
     """Number of messages in the next attempt."""
-    pause: float = SHORTEST
+    refusals: int = 0
+    """Number of consecutive attempts at which the queue accepted nothing."""
     missing: int = 0
     """Number of consecutive attempts at which the queue did not exist."""
+
+    @property
+    def pause(self) -> float:
+        """Seconds until the next attempt."""
+        return _PAUSES.delay(self.refusals + 1)
 
 
 class Outputs:
@@ -149,7 +154,7 @@ class Outputs:
             backlog.offer = (
                 max(1, len(found.taken)) if found.back else min(MAX_RETRY_BATCH, 2 * backlog.offer)
             )
-            backlog.pause = SHORTEST if found.taken else min(LONGEST, 1.5 * backlog.pause)
+            backlog.refusals = 0 if found.taken else backlog.refusals + 1
             if not backlog.waiting:
                 del self._lines[backlog.queue]
             is_over, is_well = not backlog.waiting, not self._lines

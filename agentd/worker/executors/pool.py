@@ -10,13 +10,13 @@ from agentd.execution.frames import Kind
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.executors.executors import Executor, Phase
 from agentd.worker.intake.prefetch import AHEAD_SECONDS
-from flowctl.planning.backoff import retry_delay
+from flowctl.system.backoff import Backoff
 
 START_LIMIT = 60.0
 """Seconds that loading the code may take."""
 STOP_LIMIT = 30.0
 """Seconds that an idle executor may take to exit."""
-_BACKOFF = (1.0, 300.0)
+_BACKOFF = Backoff(1.0, 300.0)
 """First and longest delay, in seconds, after a failed start."""
 
 
@@ -167,7 +167,7 @@ class Pool:
     def failed(self, now: float) -> float:
         """Record a failed start; return the seconds until the next attempt."""
         self.failures += 1
-        delay = retry_delay(*_BACKOFF, self.failures, 0.0)
+        delay = _BACKOFF.delay(self.failures)
         self._not_before = now + delay
         return delay
 

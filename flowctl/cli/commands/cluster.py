@@ -25,6 +25,7 @@ from flowctl.render.basics.table import builtin
 from flowctl.services.cluster import fleet, running_calls
 from flowctl.services.control import Control
 from flowctl.services.hosts import local_daemons
+from flowctl.system.polling import poll
 from flowctl.text.formatting import plural
 
 up_app = command_app()
@@ -113,7 +114,7 @@ def _stay(members: list[local_daemons.Member]) -> None:
     """Wait for Ctrl-C or SIGTERM, or until a daemon exits."""
     asked = threading.Event()
     signal.signal(signal.SIGTERM, lambda *_: asked.set())
-    while not asked.wait(0.5):
+    for _ in poll(0.5, stop=asked):
         for member in members:
             local_daemons.reap(member)
             if not local_daemons.is_alive(member):

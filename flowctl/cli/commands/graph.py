@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 import shutil
 import sys
-import threading
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from datetime import datetime
@@ -37,6 +36,7 @@ from flowctl.services.control import Control
 from flowctl.services.monitoring import flow_graphs, past_graphs
 from flowctl.services.monitoring.flow_graphs import GraphSelection, Reading
 from flowctl.services.networks import networks
+from flowctl.system.polling import poll
 from flowctl.text.formatting import age, clock_time
 
 app = command_app()
@@ -266,16 +266,15 @@ def _advice(limit: Limit) -> str:
 
 def _follow(view: View, flags: Flags) -> None:
     """Update the drawing every second until Ctrl-C."""
-    never, shown = threading.Event(), ""
+    shown = ""
     with _screen():
-        while True:
+        for _ in poll(_PAUSE):
             try:
                 shown = frame(view, flags)
                 emit(shown)
             except StateUnavailable as error:
                 emit(f"{shown}\r\n{error.message}: the graph is not up to date\x1b[K")
             sys.stdout.flush()
-            never.wait(_PAUSE)
 
 
 def frame(view: View, flags: Flags) -> str:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import shutil
 import sys
-import threading
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -13,6 +12,7 @@ from flowctl.cli.frame.output import emit, grid, show_lines, show_names
 from flowctl.cli.frame.output_filters import shaped
 from flowctl.render.basics.table import Table
 from flowctl.services.control import Control
+from flowctl.system.polling import poll
 from flowctl.text.formatting import clock_time
 
 _PAUSE = 1.0
@@ -49,8 +49,7 @@ def _is_screen(flags: Flags) -> bool:
 
 
 def _in_place(control: Control, look: Callable[[], str]) -> None:
-    never = threading.Event()
-    while True:
+    for _ in poll(_PAUSE):
         lines = look().splitlines()
         room = shutil.get_terminal_size().lines - 2
         head = f"{clock_time(control.clock.now())}  (press Ctrl-C to stop)"
@@ -58,13 +57,11 @@ def _in_place(control: Control, look: Callable[[], str]) -> None:
         shown = "".join(f"{line}\x1b[K\n" for line in [head, *lines[:room]])
         emit(f"\x1b[H{shown}\x1b[J")
         sys.stdout.flush()
-        never.wait(_PAUSE)
 
 
 def _as_lines(look: Callable[[], Sequence[Table]], flags: Flags) -> None:
-    never = threading.Event()
     known: dict[str, dict[str, Any]] = {}
-    while True:
+    for _ in poll(_PAUSE):
         for table in look():
             present = dict(zip(table.names, table.items, strict=True))
             before = known.get(table.kind, {})
@@ -76,7 +73,6 @@ def _as_lines(look: Callable[[], Sequence[Table]], flags: Flags) -> None:
                 show_lines(changed(before, present), flags)
             known[table.kind] = present
         sys.stdout.flush()
-        never.wait(_PAUSE)
 
 
 def changed(known: dict[str, Any], present: dict[str, Any]) -> list[dict[str, Any]]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
+from math import inf
 
 from flowctl.errors import NotFound, Unavailable
 from flowctl.model.calls.calls import Answer
@@ -13,6 +14,7 @@ from flowctl.model.states import AgentStatus, CallStatus, WorkerStatus
 from flowctl.services.calls import calls, queued
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
+from flowctl.system.backoff import Backoff
 
 CANCELLED_WITHIN = 5.0
 """Seconds after which all started calls of a cancelled run are recorded."""
@@ -29,7 +31,7 @@ class MissingCall:
         self._ids, self._socket, self._queue = ids, socket or "the call", queue
         self._search_at: float | None = None
         self._was_missing = False
-        self._interval = SEARCH_INTERVAL
+        self._times_found = 0
 
     def cancelled(self, control: Control, *, at_once: bool = False) -> Answer | None:
         """Return the outcome if the calls were cancelled long enough ago to be recorded if they ran, or `at_once`."""
@@ -57,7 +59,9 @@ class MissingCall:
         with suppress(Unavailable):
             answer = self._search(control, was_missing=was_missing)
         # Not after the error, so that asking again raises it again.
-        pause = SEARCH_INTERVAL if self._was_missing else self._interval
+        pause = Backoff(SEARCH_INTERVAL, inf).delay(
+            1 if self._was_missing else self._times_found + 1
+        )
         self._search_at = control.clock.monotonic() + pause
         return answer
 
@@ -77,7 +81,7 @@ class MissingCall:
                 remedy="its record was deleted or never kept (`track`), or the broker dropped it: flowctl doctor",
             ) from error
         if not call.is_unrun:
-            self._interval *= 2
+            self._times_found += 1
             return None
         return Answer(id=call.id, socket=call.socket, status=call.status, failure=call.failure)
 

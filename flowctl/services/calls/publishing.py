@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
-from threading import Event
+from itertools import islice
 
 from flowctl.broker.properties import encode_all, to_properties
 from flowctl.clock import time_left, until_deadline
@@ -22,6 +22,8 @@ from flowctl.model.cluster.access import DAEMONS, Right
 from flowctl.model.networks.flow import Socket
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
+from flowctl.system.backoff import Backoff
+from flowctl.system.polling import poll
 
 BATCH = 500
 """Messages per batch."""
@@ -32,7 +34,7 @@ PATIENCE = 60.0
 GRACE = 1.0
 """Seconds more for the broker to report why it confirmed nothing in time."""
 _REFUSED = ("full", "refused")
-_CREATION_PAUSES = (0.05, 0.2, 0.5, 1.5)
+_CREATION_PAUSES = Backoff(0.05, 1.2, factor=4.0)
 """Seconds before each further attempt at a queue without a limit that refuses messages."""
 
 
@@ -69,15 +71,20 @@ def publish(
         queues.declare(control, queues.socket_specs(socket))
         reasons, left = _sent_again(control, outgoing, reasons, left, ("unroutable",))
     # RabbitMQ refuses messages while another process creates the queue, exactly as if it were full.
-    for pause in () if socket.spec.queue.max_length else _CREATION_PAUSES:
-        if not any(why in _REFUSED for why in reasons.values()):
-            break
-        Event().wait(min(pause, until_deadline()))
-        reasons, left = _sent_again(control, outgoing, reasons, left, _REFUSED)
+    if _is_refused(reasons) and not socket.spec.queue.max_length:
+        # The first attempt was made above.
+        for _ in islice(poll(_CREATION_PAUSES, attempts=5, timeout=until_deadline()), 1, None):
+            reasons, left = _sent_again(control, outgoing, reasons, left, _REFUSED)
+            if not _is_refused(reasons):
+                break
     if reasons:
         untold = reasons.keys() | {sent.message.id for sent in left}
         accepted = tuple(message.id for message in made if message.id not in untold)
         raise PublishFailed(reasons, accepted=accepted)
+
+
+def _is_refused(reasons: Mapping[str, str]) -> bool:
+    return any(why in _REFUSED for why in reasons.values())
 
 
 def _set_timers(control: Control, outgoing: Sequence[Outgoing]) -> None:

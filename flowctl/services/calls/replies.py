@@ -11,6 +11,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import cached_property
+from itertools import count
 from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
 
@@ -33,14 +34,13 @@ from flowctl.services.calls.missing_calls import MissingCall
 from flowctl.services.calls.outcomes import on_record
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
+from flowctl.system.backoff import Backoff
 
 if TYPE_CHECKING:
     import asyncio
 
-SELDOM = (1.0, 5.0)
-"""Seconds before the first poll of the record, and the maximum between polls, if a reply is expected."""
-OFTEN = (waiting.SHORTEST, waiting.LONGEST)
-_GROWTH = 1.5
+SLOW_POLL = Backoff(1.0, 5.0, factor=1.5)
+"""Seconds before each poll of the record if a reply is expected."""
 _SHORT_CALL = 0.01
 """Seconds for which a reply is awaited before the confirm of the call; a refusal is noticed after them."""
 RECEIVED = "a worker received the call and has not finished it"
@@ -175,12 +175,10 @@ class PendingCall:
             raise await asyncio.to_thread(self._late, control, timeout)
 
     def _pauses(self) -> Iterator[float]:
-        pause, longest = SELDOM if self.expects_reply else OFTEN
+        backoff = SLOW_POLL if self.expects_reply else waiting.PAUSES
         if not self.expects_reply:
             yield 0.0
-        while True:
-            yield pause
-            pause = min(pause * _GROWTH, longest)
+        yield from map(backoff.delay, count(1))
 
     def _late(self, control: Control, timeout: float | None) -> TimedOut:
         self.state = self.describe(control)

@@ -32,6 +32,7 @@ from flowctl.services.control import Control
 from flowctl.services.local import run_recipe
 from flowctl.services.local.run_recipe import RunResults
 from flowctl.services.networks import recipes, sockets
+from flowctl.system.polling import poll
 
 _STDERR = 2
 _POLL = 0.1
@@ -198,17 +199,17 @@ def _watch(
     It empties its file when the code is loaded: packages may have to be installed before.
     """
     deadline = inf
-    while process.poll() is None:
+    for _ in poll(_POLL, stop=capture.cancelled):
+        if process.poll() is not None:
+            return ""
         if timeout and deadline == inf and not file.stat().st_size:
             deadline = control.clock.monotonic() + timeout + _GRACE
-        if capture.cancelled.wait(_POLL):
-            return "cancelled"
         capture.follow()
         if control.clock.monotonic() > deadline:
             return _late(timeout)
         if os.fstat(printed.fileno()).st_size > _MOST_PRINTED:
             return f"stopped because its functions printed more than {_MOST_PRINTED >> 20} MiB"
-    return ""
+    return "cancelled"
 
 
 def _late(timeout: float) -> str:

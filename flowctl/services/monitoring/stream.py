@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 
@@ -14,6 +13,7 @@ from flowctl.model.cluster.event_documents import CHANNELS, EventDocument, docum
 from flowctl.model.networks.naming import nearest
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope, unknown
+from flowctl.system.polling import poll
 
 _PAUSE = 0.25
 _PAGE = 500
@@ -99,10 +99,9 @@ def begin(control: Control, since: datetime | None) -> Mark:
 
 def follow(control: Control, after: Mark, wanted: EventFilter) -> Iterator[Sequence[EventDocument]]:
     """Yield the documents after a mark as they arrive, without end."""
-    never = threading.Event()
-    while True:
+    for _ in poll(_PAUSE):
         found, after = read(control, after, wanted)
-        if found:
+        while found:
             yield [document for _, document in found]
-        elif not never.wait(_PAUSE):
-            yield []
+            found, after = read(control, after, wanted)
+        yield []
