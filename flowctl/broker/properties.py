@@ -1,8 +1,8 @@
 """Conversion of a `Message` to AMQP properties and headers, the same for both brokers. Pure.
 
 Properties of other clients are either read or refused as `Malformed`; the body is never parsed
-here. Each field of a message without an AMQP property has the header `x-fc-FIELD`, which is omitted if the field
-has its default.
+here. A field without an AMQP property has the header `x-fc-FIELD`, unless it has its default.
+Texts, flags and whole numbers are written unchanged, other types as JSON.
 """
 
 from __future__ import annotations
@@ -35,22 +35,14 @@ MAX_NUMBER = 2**31 - 1
 
 PREFIX = "x-fc-"
 _SENT = PREFIX + "sent-us"
-_WITHOUT_HEADER = (
-    "id",
-    "run_id",
-    "body",
-    "content_type",
-    "reply_to",
-    "sent_at",
-    "extra",
-    "delayed_until",
-)
+_IN_PROPERTIES = ("id", "run_id", "content_type", "reply_to", "sent_at")
+_WITHOUT_HEADER = ("body", *_IN_PROPERTIES, "extra", "delayed_until")
 _FIELDS = {
     field.name if field.name == "traceparent" else PREFIX + field.name.replace("_", "-"): field
     for field in structs.fields(Message)
     if field.name not in _WITHOUT_HEADER
 }
-"""The field of a message for each header."""
+"""The field of a message for each header; W3C defines the name `traceparent`."""
 _field_values = attrgetter(*(field.name for field in _FIELDS.values()))
 _DEFAULTS = tuple(field.default for field in _FIELDS.values())
 _NUMBERS = tuple(header for header, field in _FIELDS.items() if field.type is int)

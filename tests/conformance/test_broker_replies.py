@@ -91,7 +91,7 @@ def test_failures_travel_whole_and_large_results_only_as_a_hint(
     worker.tell(
         [reply_message(failed, answer), reply_message(large, done(large, b"x" * (MAX_REPLIED + 1)))]
     )
-    assert ear.wait(2) == [answer, replace(done(large), body=None)]
+    assert ear.wait(2) == [answer, replace(done(large), result=None)]
 
 
 @pytest.mark.parametrize("address", ["", "nobody", "amq.rabbitmq.reply-to.gone", "datagram:gone"])

@@ -12,12 +12,13 @@ import pytest
 from agentd.worker.call.canvas_steps import bind, reject, settle
 from agentd.worker.call.routing import CallOutput, Route
 from flowctl.model.calls.canvas import BOUND, FAILURE, Parallel
-from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.messages import Failure, run_attributes
 from flowctl.model.calls.values import Value
 from flowctl.model.networks.flow import Argument, PlugKind
 from flowctl.model.networks.limits import Retry
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.states import CallStatus
+from tests.attributes import FULL_MESSAGE
 from tests.flows import NOW, item, message, outcome, plug, processor, route, socket
 
 BAD = Failure(type="ValueError", message="bad row")
@@ -100,6 +101,11 @@ def test_bound_values_and_what_came_in_meet(body: Any, given: Any) -> None:
 def canvas_route(name: str) -> Route:
     made = processor("tidy", type=ProcessorType.PARALLEL, canvas='parallel([a.x], errors="keep")')
     return dataclasses.replace(route(), processor=made, socket=socket(f"tidy.{name}", task=""))
+
+
+def test_a_canvas_that_is_a_processor_inherits_the_attributes_of_its_message() -> None:
+    finished = settle(canvas_route("start"), FULL_MESSAGE, outcome(), NOW, 0.5)
+    assert run_attributes(finished.launch.canvas) == run_attributes(FULL_MESSAGE) != {}
 
 
 def test_a_canvas_that_is_a_processor_begins_with_a_message() -> None:
