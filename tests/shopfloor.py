@@ -160,7 +160,9 @@ def _workers(control: Control) -> None:
             worker=f"{agent}.{network}.{name}.worker.1", pid=4000 + number, network=network,
             deployment=f"{name}.deploy1", position=2**40,
         )  # fmt: skip
-        control.store.traffic.confirm(confirmation, 10**9)  # of whatever will be cancelled
+        control.store.traffic.confirmations.confirm(
+            confirmation, 10**9
+        )  # of whatever will be cancelled
 
 
 def _messages(control: Control) -> None:
@@ -213,7 +215,7 @@ def _calls(control: Control) -> None:
                 sent_at=at, received_at=at, started_at=at, finished_at=at + timedelta(seconds=0.25),
             )
         )  # fmt: skip
-    control.store.traffic.commit(batch)
+    control.store.traffic.recorder.commit(batch)
 
 
 def _series(control: Control) -> None:

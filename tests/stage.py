@@ -81,39 +81,39 @@ class Stage:
         """Return the calls once all of them have come to an end."""
 
         def look() -> dict[CallId, Call]:
-            found = {call.id: call for call, _ in self.control.store.traffic.outcomes(ids)}
+            found = {call.id: call for call, _ in self.control.store.traffic.calls.outcomes(ids)}
             return {i: found[i] for i in ids} if len(found) == len(ids) else {}
 
         return until(look, f"{len(ids)} calls of {self.name} end")
 
     def call(self, call_id: CallId) -> Call | None:
         """Return a call as it is on record."""
-        calls, _ = self.control.store.traffic.calls(CallFilter(text=call_id, limit=2))
+        calls, _ = self.control.store.traffic.calls.page(CallFilter(text=call_id, limit=2))
         return next((call for call in calls if call.id == call_id), None)
 
     def values(self, ids: Sequence[CallId]) -> list[Any]:
         """Return the results of calls, in their order."""
         ended = self.ended(ids)
         assert {call.status for call in ended.values()} == {CallStatus.FINISHED}, ended
-        found = {call.id: result for call, result in self.control.store.traffic.outcomes(ids)}
+        found = {call.id: result for call, result in self.control.store.traffic.calls.outcomes(ids)}
         return [json.loads(result.body) if (result := found[i]) else self.value(i) for i in ids]
 
     def value(self, call_id: CallId) -> Any:
         """Return the result of a finished call."""
-        return json.loads(self.control.store.traffic.result(call_id).body)
+        return json.loads(self.control.store.traffic.calls.result(call_id).body)
 
     def calls(self, socket: str, *status: CallStatus) -> list[Call]:
         """Return the calls of a socket on record, oldest first."""
         wanted = CallFilter(
             network=self.name, socket=socket, status=status, limit=5000, ascending=True
         )
-        return self.control.store.traffic.calls(wanted)[0]
+        return self.control.store.traffic.calls.page(wanted)[0]
 
     def settled(self, socket: str, count: int) -> list[Call]:
         """Return the finished calls of a socket once there are `count`."""
         one = CallFilter(network=self.name, socket=socket, status=(CallStatus.FINISHED,), limit=1)
         until(
-            lambda: self.control.store.traffic.calls(one)[1] >= count,
+            lambda: self.control.store.traffic.calls.page(one)[1] >= count,
             f"{count} calls of {socket} finish",
         )
         return self.calls(socket, CallStatus.FINISHED)

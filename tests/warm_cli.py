@@ -252,7 +252,7 @@ def _read_all_tables() -> None:
     ):
         store.migrate()
         stores.apply(store, stores.shop())
-        store.traffic.calls(CallFilter())
+        store.traffic.calls.page(CallFilter())
         flows, fleet = store.flows, store.fleet
         for read in (flows.networks, flows.processors, flows.sockets, flows.plugs, fleet.agents):
             read()

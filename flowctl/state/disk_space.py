@@ -9,8 +9,8 @@ import shutil
 from pathlib import Path
 
 from flowctl.errors import Refused
-from flowctl.state.db.database import reading, telemetry_writing
-from flowctl.state.requests.sent_messages import SentMessages
+from flowctl.state.db.database import Repository, reading, telemetry_writing
+from flowctl.state.fleet.fleet import Fleets
 from flowctl.state.schema import Schema
 from flowctl.text.formatting import size
 
@@ -22,7 +22,7 @@ _READERS_MS = 1000
 """Time for which writers wait until the readers of the write-ahead log have ended."""
 
 
-class DiskSpace(SentMessages):
+class DiskSpace(Repository):
     """The unused space in the file of the database."""
 
     def release(self) -> int:
@@ -74,7 +74,7 @@ class DiskSpace(SentMessages):
             raise Refused(
                 cause, remedy=f"free {size(2 * used)} of disk space, and repeat `flowctl gc`"
             )
-        if used > REWRITTEN_IN_USE and self.running_daemons():
+        if used > REWRITTEN_IN_USE and Fleets(self.database).running_daemons():
             raise Refused(cause, remedy="flowctl down && flowctl gc && flowctl up -d")
 
     @reading

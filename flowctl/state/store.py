@@ -20,8 +20,18 @@ if TYPE_CHECKING:
     from flowctl.state.accounts.tokens import Tokens
     from flowctl.state.backends.connections import Connections
     from flowctl.state.backup.dumps import Dumps
+    from flowctl.state.calls.call_leases import CallLeases
+    from flowctl.state.calls.calls import Calls
+    from flowctl.state.calls.cancels import Cancels
+    from flowctl.state.calls.claims import Claims
+    from flowctl.state.calls.commit import Recorder
+    from flowctl.state.calls.confirmations import Confirmations
+    from flowctl.state.calls.joins import Joins
+    from flowctl.state.calls.outbox import Outbox
+    from flowctl.state.calls.plug_reports import PlugReports
+    from flowctl.state.calls.retried_calls import RetriedCalls
     from flowctl.state.calls.timers import Timers
-    from flowctl.state.calls.traffic import Traffic
+    from flowctl.state.calls.unrun_calls import UnrunCalls
     from flowctl.state.db.change_notifications import ChangeListener
     from flowctl.state.db.database import Database
     from flowctl.state.disk_space import DiskSpace
@@ -39,6 +49,7 @@ if TYPE_CHECKING:
     from flowctl.state.requests.held_messages import HeldRequests
     from flowctl.state.requests.log_requests import LogRequests
     from flowctl.state.requests.queue_requests import QueueRequests
+    from flowctl.state.requests.sent_messages import SentMessages
     from flowctl.state.schema import Schema
 
 T = TypeVar("T")
@@ -53,7 +64,7 @@ class _once(Generic[T]):  # noqa: N801 - used like `property`
     def __set_name__(self, _owner: type, name: str) -> None:
         self._name = name
 
-    def __get__(self, store: Store, _owner: type) -> T:
+    def __get__(self, store: Store | Traffic, _owner: type) -> T:
         with store.opening:
             made = store.__dict__
             if self._name not in made:
@@ -64,11 +75,48 @@ class _once(Generic[T]):  # noqa: N801 - used like `property`
 def _repository(module: str, name: str) -> Any:
     """Return a property for the repository of this name, which is imported at its first use."""
 
-    def make(store: Store) -> Any:
+    def make(store: Store | Traffic) -> Any:
         database = store._database  # noqa: SLF001 - first: the driver decides what peewee imports
         return getattr(import_module(f"flowctl.state.{module}"), name)(database)
 
     return _once(make)
+
+
+class Traffic:
+    """The repositories of calls and their messages."""
+
+    def __init__(self, database: Database, opening: Lock) -> None:
+        self._database = database
+        self.opening = opening
+
+    recorder: Recorder = _repository("calls.commit", "Recorder")
+    """Records the starts and outcomes of calls."""
+    calls: Calls = _repository("calls.calls", "Calls")
+    """Recorded calls, results and runs."""
+    outbox: Outbox = _repository("calls.outbox", "Outbox")
+    """Messages that the broker has not confirmed."""
+    joins: Joins = _repository("calls.joins", "Joins")
+    """Values that wait in joins and gathers."""
+    leases: CallLeases = _repository("calls.call_leases", "CallLeases")
+    """Which worker runs a call."""
+    claims: Claims = _repository("calls.claims", "Claims")
+    """Long calls that were acknowledged."""
+    cancels: Cancels = _repository("calls.cancels", "Cancels")
+    """Cancelled calls, canvases and runs."""
+    confirmations: Confirmations = _repository("calls.confirmations", "Confirmations")
+    """The cancellations that each worker has confirmed."""
+    plug_reports: PlugReports = _repository("calls.plug_reports", "PlugReports")
+    """The plugs that each worker uses."""
+    retries: RetriedCalls = _repository("calls.retried_calls", "RetriedCalls")
+    """Reopens calls whose messages are sent again."""
+    unrun_calls: UnrunCalls = _repository("calls.unrun_calls", "UnrunCalls")
+    """Ends calls that no worker records."""
+
+    def preload(self) -> None:
+        """Import all repositories now instead of at their first use."""
+        for name, member in vars(Traffic).items():
+            if isinstance(member, _once):
+                getattr(self, name)
 
 
 def open_store(
@@ -110,8 +158,6 @@ class Store:
     """The desired state: networks, processors, sockets, plugs."""
     fleet: Fleets = _repository("fleet.fleet", "Fleets")
     """Hosts, agents, deployments, workers."""
-    traffic: Traffic = _repository("calls.traffic", "Traffic")
-    """Calls, results, outbox, claims, joins."""
     timers: Timers = _repository("calls.timers", "Timers")
     """Messages that wait for a delay or a retry."""
     events: Events = _repository("records.events", "Events")
@@ -134,6 +180,8 @@ class Store:
     """Retention times."""
     dumps: Dumps = _repository("backup.dumps", "Dumps")
     """Dumps of all tables."""
+    sent_messages: SentMessages = _repository("requests.sent_messages", "SentMessages")
+    """Messages that are sent while a backup is made."""
     held_requests: HeldRequests = _repository("requests.held_messages", "HeldRequests")
     """Requests of a backup for the messages that workers hold."""
     secrets: Secrets = _repository("networks.secret", "Secrets")
@@ -149,6 +197,11 @@ class Store:
     disk_space: DiskSpace = _repository("disk_space", "DiskSpace")
     """The unused space in a database file."""
     _schema: Schema = _repository("schema", "Schema")
+
+    @_once
+    def traffic(self) -> Traffic:
+        """Calls, results, outbox, joins and cancellations."""
+        return Traffic(self._database, self.opening)
 
     def limited(self, networks: Sequence[str]) -> Store:
         """Return a store with the same connections that finds only objects of these networks.

@@ -66,7 +66,7 @@ class Sampler:
 
     def _calls(self, now: datetime) -> dict[Series, float]:
         """Count the calls of the last minute, and the failed ones among them."""
-        count, since = self._control.store.traffic.call_count, now - timedelta(minutes=1)
+        count, since = self._control.store.traffic.calls.count, now - timedelta(minutes=1)
         every = count(CallFilter(since=since))
         failed = count(CallFilter(since=since, status=(CallStatus.FAILED,))) if every else 0
         return {("cluster", "all", "calls"): every, ("cluster", "all", "failed"): failed}

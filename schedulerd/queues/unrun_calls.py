@@ -98,7 +98,7 @@ class UnrunCalls:
         """After cancellations, end those calls whose processor receives no messages now."""
         control, now = self._control, self._control.clock.monotonic()
         if model.revision != self._revision:  # each cancellation changes it
-            position = control.store.traffic.last_cancellation()
+            position = control.store.traffic.confirmations.last_cancellation()
             if position > self._cancellation:
                 self._cancellation, self._cancelled_at = position, now + CANCELLED_AFTER
         if now < self._cancelled_at:
@@ -139,5 +139,5 @@ class UnrunCalls:
         for page in queues.browse(self._control, name):
             seen.update(message.id for message in page)
             known = [message.id for message in page if message.id in earlier]
-            skipped = set(known) - self._control.store.traffic.queued_again(known)
+            skipped = set(known) - self._control.store.traffic.retries.queued_again(known)
             yield [message for message in page if message.id not in skipped]

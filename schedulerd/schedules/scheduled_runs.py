@@ -46,7 +46,7 @@ class ScheduledRun:
         except NotFound:
             pass
         # No record: the call is queued or about to start, or it was purged or is not tracked.
-        unsent = self._control.store.traffic.unsent_owners([self.fire.socket])
+        unsent = self._control.store.traffic.outbox.unsent_owners([self.fire.socket])
         waiting = queues.waiting(self._control, [self.fire.socket], with_delayed=False)
         if self.fire.call_id in unsent or waiting:
             self._queued_at = now

@@ -78,7 +78,7 @@ def back_up(net: Stage, *steps: tuple[str, Callable[[], object]]) -> dict[str, i
 def test_a_message_that_is_held_all_the_time(net: Stage) -> None:
     assert back_up(net) == {QUEUE: 1}
     assert net.executions() == ["1"]
-    assert net.control.store.traffic.unsent(net.control.clock.now(), 10) == []
+    assert net.control.store.traffic.outbox.unsent(net.control.clock.now(), 10) == []
 
 
 def test_a_message_that_is_held_only_while_the_queue_is_read(net: Stage) -> None:

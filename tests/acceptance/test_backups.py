@@ -81,10 +81,10 @@ def clusters(
 def outcomes(control: Control) -> set[str]:
     """Return what the functions of finished calls have noted."""
     wanted = CallFilter(status=(CallStatus.FINISHED,), limit=100_000)
-    ids = [call.id for call in control.store.traffic.calls(wanted)[0]]
+    ids = [call.id for call in control.store.traffic.calls.page(wanted)[0]]
     return {
         f"{call.socket.partition('.')[2]}:{result.body.decode()}"
-        for call, result in control.store.traffic.outcomes(ids)
+        for call, result in control.store.traffic.calls.outcomes(ids)
         if result
     }
 

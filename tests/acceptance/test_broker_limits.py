@@ -95,7 +95,7 @@ def test_a_call_that_ends_its_worker_each_time_is_given_up(cluster: Cluster) -> 
         control.store.events.add([event] * (MAX_STARTS - 1))
         cluster.flowctl("start", FIRST, "--wait")
         cluster.invoke("result", id_, "--wait")
-        call = control.store.traffic.call(id_)
+        call = control.store.traffic.calls.get(id_)
         assert call.failure is not None
         assert call.failure.type == "poison"
         # The worker publishes the dead letter after it has recorded the failure.

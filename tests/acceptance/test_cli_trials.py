@@ -64,13 +64,13 @@ def test_a_failed_call_is_tried_again_with_a_repaired_recipe(tmp_path: Path, rec
         cluster.flowctl("apply", str(recipe), "--wait", "-y")
         assert cluster.invoke("call", "price.total", '{"item": "pot"}').returncode == 1
         with cluster.control() as control:
-            (failed,), _ = control.store.traffic.calls(CallFilter())
+            (failed,), _ = control.store.traffic.calls.page(CallFilter())
         recipe.write_text(SHOP.replace('"tea": 4', '"tea": 4, "pot": 30'))
         said = cluster.flowctl("try", str(recipe), "--from", failed.id)
         assert '│  result  {"item":"pot","amount":30}\n' in said
         assert "30" in cluster.flowctl("run", str(recipe), "--local", "--from", failed.id)
         with cluster.control() as control:
-            assert control.store.traffic.calls(CallFilter()) == ([failed], 1)
+            assert control.store.traffic.calls.page(CallFilter()) == ([failed], 1)
             until(
                 lambda: queues.waiting(control, ["shop.price.total.dead"]), "its dead letter stays"
             )

@@ -206,7 +206,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 def outcome(control: Control, harvest: run_recipe.RunResults) -> dict[str, Any]:
     """Return everything of a run that does not depend on when and where it ran."""
-    calls, _ = control.store.traffic.calls(CallFilter(run_id=harvest.run_id, limit=10_000))
+    calls, _ = control.store.traffic.calls.page(CallFilter(run_id=harvest.run_id, limit=10_000))
     failures = [
         (c.socket, c.attempt, c.failure.type, c.failure.message) for c in calls if c.failure
     ]
@@ -227,7 +227,10 @@ def by_daemons(
     with cluster.control() as control:
         harvest = run_recipe.execute(control, recipe, given, timeout=PATIENCE)
         if "byrun" in recipe.spec.name:  # a value that waits is no end: nobody waits for it
-            until(lambda: control.store.traffic.run_count(harvest.run_id).waiting, "a value waits")
+            until(
+                lambda: control.store.traffic.calls.run_count(harvest.run_id).waiting,
+                "a value waits",
+            )
         return outcome(control, harvest)
 
 

@@ -212,7 +212,7 @@ def test_data_sends_objects_of_a_module_and_of_the_recipe(cluster: Cluster) -> N
         seeds = [CallId(net.say("data", "emit", "d", "seed").strip()) for _ in range(2)]
         first, second = net.values(seeds)
         assert first != second
-        assert net.control.store.traffic.call(seeds[0]).output == "evaluated\n"
+        assert net.control.store.traffic.calls.get(seeds[0]).output == "evaluated\n"
         assert len(net.say("data", "emit", "d").split()) == 5
         assert results(net, "d.prices", 1) == [{"b": 1, "a": [None]}]
         assert results(net, "d.page", 1) == [[{"x": "1", "y": "ü"}]]

@@ -128,7 +128,9 @@ def test_watch(tmp_path: Path) -> None:
             low = {"disk": 50, "limits": {"disk": 40}}
             (sent,) = net.send("host.threshold", [low])
             run = until(
-                lambda: [c for c in control.store.traffic.run(sent) if c.socket == "alert.write"],
+                lambda: [
+                    c for c in control.store.traffic.calls.run(sent) if c.socket == "alert.write"
+                ],
                 "an alert is sent",
             )
             (written,) = net.values([run[0].id])

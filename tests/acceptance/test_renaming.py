@@ -29,7 +29,7 @@ def finished(net: Stage, *sockets: str) -> list[str]:
     found = []
     for socket in sockets:
         wanted = CallFilter(socket=socket, status=(CallStatus.FINISHED,), limit=5000)
-        found += [call.id for call in net.control.store.traffic.calls(wanted)[0]]
+        found += [call.id for call in net.control.store.traffic.calls.page(wanted)[0]]
     return found
 
 
@@ -66,7 +66,10 @@ def test_values_wait_for_their_partners_under_the_new_name(cluster: Cluster) -> 
         net.apply(steps, plugs)
         net.open_gate()
         net.values(net.send("a.step", [1, 2, 3]))
-        until(lambda: sum(pile.count for pile in control.store.traffic.piles("joins")) == 3, "wait")
+        until(
+            lambda: sum(pile.count for pile in control.store.traffic.joins.piles("joins")) == 3,
+            "wait",
+        )
         net.say("rename", "processor", "b", "sum")
         cluster.flowctl("rename", "network", "joins", "sums", "--wait", "--timeout", "180s")
         moved = Stage(cluster, control, "sums")

@@ -84,7 +84,9 @@ def test_a_gather_gets_the_values_from_before_and_after_the_renaming(cluster: Cl
         lists.apply(steps, ["read.many -> do.work", gather])
         lists.send("read.many", [COUNT])
         traffic = lists.control.store.traffic
-        until(lambda: [found.arrived for found in traffic.gatherings("lists")] == [5], "5 wait")
+        until(
+            lambda: [found.arrived for found in traffic.joins.gatherings("lists")] == [5], "5 wait"
+        )
         for old, new in (("read", "source"), ("do", "job"), ("add", "sum")):
             lists.say("rename", "processor", old, new)
         cluster.flowctl("rename", "network", "lists", "sums")
@@ -134,12 +136,16 @@ def test_incomplete_gathers_and_joins_in_a_copy_lose_and_repeat_nothing(cluster:
         office.apply({"sums": {"network": "stats"}})
         office.send("sums.start", [COUNT])
         traffic = office.control.store.traffic
-        until(lambda: [found.arrived for found in traffic.gatherings("office")] == [5], "5 wait")
-        until(lambda: [pile.count for pile in traffic.piles("office")] == [1], "the size waits")
+        until(
+            lambda: [found.arrived for found in traffic.joins.gatherings("office")] == [5], "5 wait"
+        )
+        until(
+            lambda: [pile.count for pile in traffic.joins.piles("office")] == [1], "the size waits"
+        )
         cluster.flowctl("rename", "processor", "stats/do", "job")
         cluster.flowctl("rename", "processor", "office/sums", "figures")
         stats.open_gate()
         (call,) = office.settled("figures-main.pair", 1)
         assert office.value(call.id) == [COUNT, sum(range(COUNT))]
         assert sorted(stats.executions()) == sorted(["pair", "total", *map(str, range(5, COUNT))])
-        assert traffic.gatherings("office") == traffic.piles("office") == []
+        assert traffic.joins.gatherings("office") == traffic.joins.piles("office") == []

@@ -160,7 +160,7 @@ def test_a_traceback_shows_the_line_of_the_user(net: Stage) -> None:
 def test_200_megabytes_of_output_are_cut_with_a_word_on_it(net: Stage) -> None:
     call = outcome(net, "prints")
     assert call.status is CallStatus.FINISHED
-    printed = net.control.store.traffic.call(call.id).output
+    printed = net.control.store.traffic.calls.get(call.id).output
     assert 60_000 < len(printed) < 200_000
     assert "omitted" in printed
     assert "omitted" in net.say("show", "call", call.id)

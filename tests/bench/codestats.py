@@ -92,7 +92,7 @@ def flowed(home: Path, count: int) -> tuple[float, float]:
         control.store.migrate()
         with run_recipe.running_daemons(settings, control, cpus=count + 2):
             harvest = run_recipe.execute(control, recipe, [])
-            calls = control.store.traffic.run(harvest.run_id)
+            calls = control.store.traffic.calls.run(harvest.run_id)
     starts = [c.started_at for c in calls if c.started_at]
     ends = [c.finished_at for c in calls if c.finished_at]
     return (max(ends) - min(starts)).total_seconds(), time.perf_counter() - began

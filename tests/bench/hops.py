@@ -60,11 +60,13 @@ def throughput(control: Control) -> tuple[float, float]:
     sender.join()
     published = time.perf_counter() - began
     until(lambda: ended(control) >= before + CALLS, "all calls end", timeout=300)
-    rows, _ = control.store.traffic.calls(CallFilter(limit=CALLS, status=(CallStatus.FINISHED,)))
+    rows, _ = control.store.traffic.calls.page(
+        CallFilter(limit=CALLS, status=(CallStatus.FINISHED,))
+    )
     times = sorted(call.finished_at for call in rows if call.finished_at)
     return CALLS / published, len(times) / (times[-1] - times[0]).total_seconds()
 
 
 def ended(control: Control) -> int:
     """Return how many calls ended."""
-    return control.store.traffic.calls(CallFilter(limit=1, status=(CallStatus.FINISHED,)))[1]
+    return control.store.traffic.calls.page(CallFilter(limit=1, status=(CallStatus.FINISHED,)))[1]

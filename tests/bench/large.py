@@ -196,7 +196,7 @@ def fleet(control: Control) -> dict[str, float]:
 
 def traffic(control: Control) -> dict[str, float]:
     """Time listings and traces of calls, and a round of retention that finds much to do."""
-    (newest,), _ = control.store.traffic.calls(CallFilter(limit=1))
+    (newest,), _ = control.store.traffic.calls.page(CallFilter(limit=1))
     # To write ten million takes minutes: by the clock, nothing would have happened lately.
     now, run = newest.received_at or control.clock.now(), RunId(newest.run_id)
     found = {
@@ -214,10 +214,12 @@ def traffic(control: Control) -> dict[str, float]:
         "trace": best(lambda: calls.run(control, run)),
         "show of a call": best(lambda: kinds.sheet(control, "call", newest.id)),
         "pace of a network": best(
-            lambda: control.store.traffic.pace("large", now - timedelta(seconds=30))
+            lambda: control.store.traffic.calls.pace("large", now - timedelta(seconds=30))
         ),
     }
-    found["retention, one transaction"] = timed(lambda: control.store.traffic.expire(now, 500))
+    found["retention, one transaction"] = timed(
+        lambda: control.store.traffic.calls.expire(now, 500)
+    )
     return found
 
 

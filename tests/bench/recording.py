@@ -40,7 +40,7 @@ def _on(url: str) -> dict[str, float]:
         began, busy = time.perf_counter(), time.process_time()
         sent: list[Outgoing] = []
         for batch in batches:
-            assert len(store.traffic.commit(batch, sent=sent)) == BATCH
+            assert len(store.traffic.recorder.commit(batch, sent=sent).won) == BATCH
             sent = [message for item in batch for message in item.outgoing]
         wall, cpu = time.perf_counter() - began, time.process_time() - busy
         found[f"{events} events, calls/s"] = BATCH * BATCHES / wall

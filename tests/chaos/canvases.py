@@ -102,7 +102,7 @@ def ended(control: Control, producer: Canvases) -> bool:
 def status(control: Control, root: CallId) -> CallStatus | None:
     """Where a canvas is."""
     try:
-        return control.store.traffic.call(root).status
+        return control.store.traffic.calls.get(root).status
     except NotFound:
         return None
 
@@ -114,9 +114,9 @@ def judge(control: Control, producer: Canvases, journal: Path) -> Verdict:
         if status(control, root) is not CallStatus.FINISHED:
             verdict.lost.append(root)
             continue
-        if json.loads(control.store.traffic.result(root).body) != right(number):
+        if json.loads(control.store.traffic.calls.result(root).body) != right(number):
             verdict.wrong.append(root)
-        calls = control.store.traffic.run(root)
+        calls = control.store.traffic.calls.run(root)
         if Counter(call.socket for call in calls) != CALLS:
             verdict.doubled.append(root)
         if {call.status for call in calls} != {CallStatus.FINISHED}:

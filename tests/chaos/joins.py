@@ -134,7 +134,7 @@ def met(control: Control, producer: Numbers) -> bool:
 def finished(control: Control, socket: str) -> int:
     """Return how many calls of a socket ended well."""
     wanted = CallFilter(socket=socket, status=(CallStatus.FINISHED,), limit=1)
-    return control.store.traffic.calls(wanted)[1]
+    return control.store.traffic.calls.page(wanted)[1]
 
 
 def settle(control: Control) -> None:
@@ -167,7 +167,7 @@ def judge(control: Control, producer: Numbers, journal: Path) -> Verdict:
 
 def whole_sides(control: Control, sent: Sent) -> set[CallId]:
     """Return which of the two sources gave its values."""
-    found = control.store.traffic.outcomes(sent.ids)
+    found = control.store.traffic.calls.outcomes(sent.ids)
     return {call.id for call, _ in found if call.status is CallStatus.FINISHED}
 
 
@@ -185,7 +185,7 @@ def pairs_of(control: Control, producer: Numbers, join: str) -> list[Pair]:
     return [
         (tuple(left), tuple(right))
         for each in producer.sent
-        for _, result in control.store.traffic.results_of(each.run, [join])
+        for _, result in control.store.traffic.calls.results_of(each.run, [join])
         for left, right in [json.loads(result.body)]
     ]
 

@@ -89,7 +89,7 @@ def finished(control: Control) -> int:
     """Return how many calls of the last stage ended well."""
     with contextlib.suppress(Unavailable):
         wanted = CallFilter(socket="three.step", status=(CallStatus.FINISHED,), limit=1)
-        return control.store.traffic.calls(wanted)[1]
+        return control.store.traffic.calls.page(wanted)[1]
     return 0
 
 
@@ -103,7 +103,7 @@ def results(control: Control) -> list[tuple[str, int]]:
     """Return (call id, value) of every result of the last stage."""
     found, offset = [], 0
     while True:
-        page, _ = control.store.traffic.calls(
+        page, _ = control.store.traffic.calls.page(
             CallFilter(
                 socket="three.step", status=(CallStatus.FINISHED,), limit=1000, offset=offset,
                 ascending=True,
@@ -111,7 +111,7 @@ def results(control: Control) -> list[tuple[str, int]]:
         )  # fmt: skip
         if not page:
             return found
-        stored = control.store.traffic.small_results([call.id for call in page], most=20)
+        stored = control.store.traffic.calls.small_results([call.id for call in page], most=20)
         bodies = {result.call_id: result.body for result in stored}
         found += [(call.id, int(bodies[call.id])) for call in page]
         offset += len(page)

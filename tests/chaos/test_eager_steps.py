@@ -63,13 +63,13 @@ class Network:
         os.kill(self.worker().pid, signal.SIGKILL)
 
     def unsent(self):
-        return self.control.store.traffic.unsent(self.control.clock.now(), 10)
+        return self.control.store.traffic.outbox.unsent(self.control.clock.now(), 10)
 
     def outbox_entry(self, socket):
         with closing(connect(self.control.settings.state.removeprefix("sqlite:///"))) as file:
             query = "SELECT message_id FROM outbox WHERE queue = ?"
             found = file.execute(query, [f"eager.p.{socket}"]).fetchone()
-        return found and self.control.store.traffic.unsent_message(found[0])
+        return found and self.control.store.traffic.outbox.unsent_message(found[0])
 
     def depth(self, socket):
         return depth(self.control.broker, f"eager.p.{socket}")
@@ -129,7 +129,7 @@ def test_steps_in_one_worker_are_recorded_but_not_published(embedded):
     assert pipeline(*[embedded.flow.p.more] * 200)(0) == 200
     assert embedded.published() - before < 150
     assert embedded.started() == list(range(200))
-    assert embedded.control.store.traffic.calls(CallFilter(socket="p.more"))[1] == 200
+    assert embedded.control.store.traffic.calls.page(CallFilter(socket="p.more"))[1] == 200
     until(lambda: not embedded.unsent(), "the outbox is empty")
 
 
@@ -149,7 +149,7 @@ def test_an_eager_step_holds_its_message_if_that_is_published(embedded, threads)
     result, number = held_eagerly(embedded, threads)
     step = embedded.outbox_entry("gate")
     embedded.control.broker.publish([step.repeated()])
-    embedded.control.store.traffic.sent([step])
+    embedded.control.store.traffic.outbox.mark_sent([step])
     until(lambda: embedded.depth("gate").unacked, "it is delivered")
     embedded.kill_worker()
     embedded.let_pass(number)

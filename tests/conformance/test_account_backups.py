@@ -31,25 +31,25 @@ def test_what_daemons_with_accounts_send_is_in_the_backup(team: Team) -> None:
     team.add("backup_admin", Role.ADMIN)
     lines: list[bytes] = []
     with team.store("backup_agent") as agent, closing(MessageSpool(stores.NOON)) as messages:
-        team.owner.dumps.keep_sent("ana")
-        agent.traffic.commit([finished("a", outgoing("b"))])
-        agent.traffic.sent([outgoing("b")])
+        team.owner.sent_messages.keep_sent("ana")
+        agent.traffic.recorder.commit([finished("a", outgoing("b"))])
+        agent.traffic.outbox.mark_sent([outgoing("b")])
         team.owner.dumps.back_up(lines.append, messages, "0.1")
-        team.owner.dumps.forget_sent("ana")
-        agent.traffic.commit([finished("c", outgoing("d"))], sent=[outgoing("b")])
+        team.owner.sent_messages.forget_sent("ana")
+        agent.traffic.recorder.commit([finished("c", outgoing("d"))], sent=[outgoing("b")])
     team.owner.dumps.restore(iter(b"".join(lines).decode().splitlines()), "backup", replace=True)
-    unsent = team.owner.traffic.unsent(team.owner._clock.now(), 10)
+    unsent = team.owner.traffic.outbox.unsent(team.owner._clock.now(), 10)
     assert [sent.message.id for sent in unsent] == ["b"]
     with team.store("backup_agent") as agent:
-        agent.traffic.sent(unsent)
+        agent.traffic.outbox.mark_sent(unsent)
     with team.store("backup_admin") as admin, pytest.raises(StateDenied):
-        admin.dumps.keep_sent("ben")
+        admin.sent_messages.keep_sent("ben")
 
 
 def test_accounts_cannot_use_the_function_that_keeps_messages(team: Team) -> None:
     team.add("backup_viewer", Role.VIEWER)
-    team.owner.dumps.keep_sent("ana")
+    team.owner.sent_messages.keep_sent("ana")
     allowed = "SELECT has_function_privilege(%s, 'flowctl_keep_sent()', 'EXECUTE')"
     assert team.sql(OWNER, allowed, OWNER) == [(True,)]
     assert team.sql(OWNER, allowed, "backup_viewer") == [(False,)]
-    team.owner.dumps.forget_sent("ana")
+    team.owner.sent_messages.forget_sent("ana")

@@ -87,9 +87,9 @@ def work(store: Store, host: str) -> None:
         "shop", f"p{host}", [Task(processor=f"p{host}", name="rows", module="m", source="")]
     )
     running = {"status": CallStatus.RUNNING, "finished_at": None}
-    store.traffic.begun([stores.call(f"running_{host}", agent=host, **running)])
+    store.traffic.recorder.begin([stores.call(f"running_{host}", agent=host, **running)])
     failed = stores.finished(f"failed_{host}", agent=host, status=CallStatus.FAILED, result=None)
-    store.traffic.commit([stores.finished(f"by_{host}", agent=host), failed])
+    store.traffic.recorder.commit([stores.finished(f"by_{host}", agent=host), failed])
 
 
 def test_an_account_writes_only_for_its_host(team: Team) -> None:
@@ -106,12 +106,12 @@ def test_hosts_continue_the_calls_of_others(team: Team) -> None:
         call = stores.call(host, agent=host, socket="ph2.rows", **waiting)
         arrival = Arrival(slot=slot, call=call, mode="zip", needs=("a", "b"))
         with team.store(f"hosts_{host}") as store:
-            completed |= store.traffic.arrive([arrival])
+            completed |= store.traffic.joins.arrive([arrival])
     assert [slot.argument for slot in completed[CallId("h2")] or ()] == ["a", "b"]
     with team.store("hosts_h1") as store:
-        assert store.traffic.reopen(["failed_h2"]) == 1
+        assert store.traffic.retries.reopen(["failed_h2"]) == 1
         again = [stores.finished(id_, agent="h1") for id_ in ("failed_h2", "running_h2")]
-        assert store.traffic.commit(again) == {"failed_h2", "running_h2"}
+        assert store.traffic.recorder.commit(again).won == {"failed_h2", "running_h2"}
 
 
 def test_a_host_can_get_a_new_account(team: Team) -> None:
@@ -120,7 +120,7 @@ def test_a_host_can_get_a_new_account(team: Team) -> None:
     with team.store("hosts_new") as new, team.store("hosts_h1") as old:
         stores.beat(new, "h1")
         for store, id_ in ((new, "new"), (old, "old")):
-            assert store.traffic.commit([stores.finished(id_, agent="h1")]) == {id_}
+            assert store.traffic.recorder.commit([stores.finished(id_, agent="h1")]).won == {id_}
         with pytest.raises(StateDenied, match="hosts_new belongs to another host than h2") as error:
             stores.beat(new, "h2")
     assert "flowctl user passwd hosts_new" in str(error.value.remedy)
@@ -131,7 +131,9 @@ def test_a_host_can_get_a_new_account(team: Team) -> None:
 
 def test_hosts_without_accounts_can_share_one(team: Team) -> None:
     with team.store("hosts_h1") as store:
-        assert store.traffic.commit([stores.finished("early", agent="h3")]) == {"early"}
+        assert store.traffic.recorder.commit([stores.finished("early", agent="h3")]).won == {
+            "early"
+        }
         for host in ("h3", "h4"):
             stores.beat(store, host)
     with team.store("hosts_h2") as store, pytest.raises(StateDenied):
@@ -157,11 +159,13 @@ def test_older_accounts_write_for_all_hosts_until_they_get_a_new_password(team: 
     team.owner.migrate()
     with team.store("hosts_h1") as store:
         stores.beat(store, "h1")
-        assert store.traffic.commit([stores.finished("older", agent="h2")]) == {"older"}
+        assert store.traffic.recorder.commit([stores.finished("older", agent="h2")]).won == {
+            "older"
+        }
     team.owner.accounts.set_password("hosts_h1", "secret")
     with team.store("hosts_h2") as store:
         stores.beat(store, "h2")
     with team.store("hosts_h1") as store:
         stores.beat(store, "h1")
         with pytest.raises(StateDenied):
-            store.traffic.commit([stores.finished("later", agent="h2")])
+            store.traffic.recorder.commit([stores.finished("later", agent="h2")])

@@ -144,7 +144,7 @@ def team(shared_postgres: PostgresServer) -> Iterator[Team]:
         locked_at=stores.NOON,
     )
     owner.journal.lock(lock)
-    owner.traffic.commit(
+    owner.traffic.recorder.commit(
         [
             stores.finished("seen", socket="store.save"),
             stores.finished("failed", status=CallStatus.FAILED, result=None),
@@ -193,17 +193,17 @@ def test_a_network_cannot_be_deleted_around_a_lock(team: Team) -> None:
 def test_a_cancellation_applies_only_to_the_networks_of_the_account(team: Team) -> None:
     queued = CallId("queued")
     with team.store("limits_guest") as store:
-        store.traffic.cancel(queued)
-        assert store.traffic.are_dropped([alone(queued)]) == {alone(queued)}
-    place, ids = team.owner.traffic.dropped(0, "shop")
+        store.traffic.cancels.cancel(queued)
+        assert store.traffic.cancels.are_dropped([alone(queued)]) == {alone(queued)}
+    place, ids = team.owner.traffic.cancels.dropped(0, "shop")
     assert ids == [alone(queued)]
-    assert alone(queued) not in team.owner.traffic.dropped(0, "orders")[1]
+    assert alone(queued) not in team.owner.traffic.cancels.dropped(0, "orders")[1]
     for key in (alone(queued), "orders:call/queued"):
         with pytest.raises(psycopg2.errors.InsufficientPrivilege):
             team.sql("limits_guest", "INSERT INTO dropped (id, at) VALUES (%s, 0)", key)
     with team.store("limits_operator") as store:
-        store.traffic.cancel(queued)
-    assert team.owner.traffic.dropped(place, "orders")[1] == [alone(queued)]
+        store.traffic.cancels.cancel(queued)
+    assert team.owner.traffic.cancels.dropped(place, "orders")[1] == [alone(queued)]
 
 
 def test_new_names_in_another_network_are_refused(team: Team) -> None:
@@ -285,7 +285,7 @@ def test_developers_delete_sockets_and_networks(team: Team, home: Home) -> None:
     call = stores.call(
         "held", network="free", socket="store.save", status=CallStatus.WAITING, finished_at=None
     )
-    team.owner.traffic.arrive([Arrival(slot=slot, call=call, mode="zip", needs=("a", "b"))])
+    team.owner.traffic.joins.arrive([Arrival(slot=slot, call=call, mode="zip", needs=("a", "b"))])
     with home.login("limits_developer") as control:
         for _ in deletions.prepare(control, "processor", "free/store").carry_out():
             pass

@@ -68,8 +68,8 @@ def test_everyone_sees_which_runs_it_cancelled(team: Team, tmp_path: Path) -> No
     """Workers drop their messages, so a retry would lose the dead letters."""
     run = RunId("cancelled")
     with team.store("shop_ana") as store:
-        store.traffic.cancel_run(run)
-        store.traffic.cancel(CallId("queued"))
+        store.traffic.cancels.cancel_run(run)
+        store.traffic.cancels.cancel(CallId("queued"))
     settings = load({"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_STATE": team.url(OWNER)})
     settings.paths.make()
     failed = [call("a", run_id=run), call("b", run_id=run, network="billing"), call("c")]

@@ -121,7 +121,7 @@ def test_a_team_cannot_change_the_network_of_another(two: Team) -> None:
     with pytest.raises(psycopg2.errors.InsufficientPrivilege, match="row-level security"):
         two.sql("shop_ana", f"INSERT INTO plug VALUES ('bank', {stamp}, 's', 't', '{{}}', 'q')")
     with two.store("shop_ana") as store, pytest.raises(Denied, match="limited to other networks"):
-        store.traffic.begun([stores.call("c", network="bank")])
+        store.traffic.recorder.begin([stores.call("c", network="bank")])
 
 
 _PLACES = {
@@ -163,24 +163,24 @@ def test_revoked_rights_win_over_granted_ones(team: Team) -> None:
 def test_an_update_applies_at_once(team: Team) -> None:
     ana = team.add("ana", Role.OPERATOR)
     with team.store("ana") as store:
-        store.traffic.reopen(["x"])
+        store.traffic.retries.reopen(["x"])
         team.owner.accounts.update(structs.replace(ana, role=Role.VIEWER))
         assert store.accounts.current() == structs.replace(ana, role=Role.VIEWER)
         with pytest.raises(Denied, match='ana lacks the right "send"') as caught:
-            store.traffic.cancel_run("x")
+            store.traffic.cancels.cancel_run("x")
     assert caught.value.remedy.endswith("flowctl user update ana --role operator")
 
 
 def test_payloads_can_be_hidden(team: Team, tmp_path: Path) -> None:
     owner = team.owner
     stores.apply(owner, stores.shop())
-    owner.traffic.commit([stores.finished("c1", output="printed")])
+    owner.traffic.recorder.commit([stores.finished("c1", output="printed")])
     team.add("blind", Role.OPERATOR, hides_payloads=True)
     with team.store("blind") as store:
-        assert store.traffic.call("c1").output == ""
-        assert store.traffic.calls(CallFilter())[1] == 1
-        assert len(store.traffic.representatives(CallFilter(), [stores.NOON])) == 1
-        for read in (store.traffic.result, store.traffic.input):
+        assert store.traffic.calls.get("c1").output == ""
+        assert store.traffic.calls.page(CallFilter())[1] == 1
+        assert len(store.traffic.calls.representatives(CallFilter(), [stores.NOON])) == 1
+        for read in (store.traffic.calls.result, store.traffic.calls.input):
             with pytest.raises(Denied, match="may not read the inputs and results"):
                 read("c1")
         store.flows.restart("shop", "parse")
@@ -296,7 +296,7 @@ def test_other_roles_are_as_before(team: Team, shared_postgres: PostgresServer) 
             with other.store("shared") as store:
                 spec = stores.shop(name=f"n{has_accounts:d}")
                 stores.apply(store, spec)
-                store.traffic.commit([stores.finished(f"c{has_accounts}")])
+                store.traffic.recorder.commit([stores.finished(f"c{has_accounts}")])
                 assert len(store.flows.networks()) == 1 + has_accounts
                 assert store.accounts.current() is None
         plan = other.sql(OWNER, "EXPLAIN SELECT * FROM call WHERE network = 'x'")

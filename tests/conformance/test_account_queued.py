@@ -43,7 +43,7 @@ class Recording(RequestedQueues):
 
     def depth(self, queues: Iterable[str]) -> dict[str, Depth]:
         """Record, then count."""
-        self.owner.owner.traffic.commit([stores.finished(id_) for id_ in self.ids])
+        self.owner.owner.traffic.recorder.commit([stores.finished(id_) for id_ in self.ids])
         return self._broker.depth(queues)
 
 

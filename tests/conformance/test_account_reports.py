@@ -40,7 +40,7 @@ def team(shared_postgres: PostgresServer) -> Iterator[Team]:
         "c1", result=None, socket="mail.do", status=CallStatus.FAILED, failure=failure
     )
     call.given = StoredInput(f'"{INPUT}"', "application/json")
-    made.owner.traffic.commit([call])
+    made.owner.traffic.recorder.commit([call])
     yield made
     made.close()
 

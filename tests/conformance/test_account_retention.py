@@ -36,8 +36,8 @@ def test_people_delete_records_of_calls_and_only_the_scheduler_cancellations(
         """Let an account delete the record of a cancelled call; return the number and the cancellations."""
         name = f"{role}{len(networks)}"
         team.add(name, role, networks=networks)
-        team.owner.traffic.cancel(CallId(name))
-        team.owner.traffic.commit([stores.finished(name, status=CallStatus.CANCELLED)])
+        team.owner.traffic.cancels.cancel(CallId(name))
+        team.owner.traffic.recorder.commit([stores.finished(name, status=CallStatus.CANCELLED)])
         settings = load({"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_STATE": team.url(name)})
         settings.paths.make()
         with open_control(settings, name="test") as control:
@@ -45,7 +45,7 @@ def test_people_delete_records_of_calls_and_only_the_scheduler_cancellations(
             (found,) = retention.collect(
                 control, old, "".join(networks), with_cancellations=is_scheduler
             )
-        return found.count, sorted(team.owner.traffic.are_dropped([alone(name)]))
+        return found.count, sorted(team.owner.traffic.cancels.are_dropped([alone(name)]))
 
     assert deleted(Role.SCHEDULER) == (1, [])
     for role in (Role.OPERATOR, Role.DEVELOPER, Role.ADMIN):

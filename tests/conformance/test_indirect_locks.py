@@ -94,7 +94,7 @@ def test_comments_respect_locks_and_are_in_the_history(ana: Control, bo: Control
 def record(control: Control, name: str, offset: timedelta) -> None:
     outcome = stores.finished(name)
     call = structs.replace(outcome.call, finished_at=control.clock.now() + offset)
-    control.store.traffic.commit([structs.replace(outcome, call=call)])
+    control.store.traffic.recorder.commit([structs.replace(outcome, call=call)])
 
 
 def test_a_lock_protects_calls_under_former_names(ana: Control, bo: Control) -> None:

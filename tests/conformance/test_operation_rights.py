@@ -75,11 +75,11 @@ class Shop:
         )  # fmt: skip
         store.fleet.beat_worker(beat)
         failed = stores.finished(self.failed, network=name, status=CallStatus.FAILED)
-        store.traffic.commit([failed])
+        store.traffic.recorder.commit([failed])
         running = stores.call(
             self.running, network=name, run_id=self.running, status=CallStatus.RUNNING, finished_at=None
         )  # fmt: skip
-        store.traffic.begun([running])
+        store.traffic.recorder.begin([running])
         queues.ensure(owner, [self.queue, self.queue + DEAD])
         letter = stores.outgoing(self.failed, self.queue + DEAD)
         owner.broker.publish([stores.outgoing(self.waiting, self.queue), letter])
@@ -91,7 +91,7 @@ class Shop:
             store.revision(),
             store.journal.entries(limit=1),
             store.journal.trash(),
-            store.traffic.calls(CallFilter(network=self.name)),
+            store.traffic.calls.page(CallFilter(network=self.name)),
             self.owner.broker.depth([self.queue, self.queue + DEAD]),
         )
 
@@ -180,7 +180,7 @@ def case_of(name: str, *, address: str = "", argument: str = "", **options: Any)
 
 
 def failure(shop: Shop) -> list[Any]:
-    return [shop.owner.store.traffic.call(shop.failed)]
+    return [shop.owner.store.traffic.calls.get(shop.failed)]
 
 
 def undo_last(control: Control, shop: Shop) -> None:

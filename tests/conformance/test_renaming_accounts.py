@@ -27,14 +27,16 @@ def team(shared_postgres: PostgresServer) -> Iterator[Team]:
 
 
 def waiting(store: Store) -> dict[str, int]:
-    return {pile.socket: pile.count for pile in store.traffic.piles()}
+    return {pile.socket: pile.count for pile in store.traffic.joins.piles()}
 
 
 def test_values_in_joins_follow_for_each_role_that_may(team: Team) -> None:
     stores.apply(team.owner, stores.shop())
     slot = Slot(socket="shop.store.save", key="", argument="left", message=stores.message("m"))
     call = stores.call("m", socket="store.save", status=CallStatus.WAITING, finished_at=None)
-    team.owner.traffic.arrive([Arrival(slot=slot, call=call, mode="zip", needs=("left", "right"))])
+    team.owner.traffic.joins.arrive(
+        [Arrival(slot=slot, call=call, mode="zip", needs=("left", "right"))]
+    )
     with team.store("renaming_dev") as store:
         store.renaming.processor("shop", "store", "depot")
         assert waiting(store) == {"shop.depot.save": 1}

@@ -124,12 +124,12 @@ def test_copies_are_renamed_with_their_messages(
         slot = Slot(socket=socket, key="", argument="left", message=value)
         waits = call(name, network="kiosk", socket=f"vat-{name}", status=CallStatus.WAITING)
         arrival = Arrival(slot=slot, call=waits, mode="zip", needs=("left", "right"))
-        control.store.traffic.arrive([arrival])
+        control.store.traffic.joins.arrive([arrival])
     renaming.rename_processor(control, address, new)
     check_messages(control, old_start, new_start, users)
     assert is_current(control)
     assert {item.id for item in control.store.flows.processors("kiosk")} == ids
-    assert {pile.socket for pile in control.store.traffic.piles("kiosk")} == {
+    assert {pile.socket for pile in control.store.traffic.joins.piles("kiosk")} == {
         f"kiosk.vat-{name}".replace(old_start, new_start) for name in ("rate.find", "sum.add")
     }
     (entry,) = change_log.history(control, "stall") or [None]
@@ -177,13 +177,13 @@ def test_values_that_wait_for_all_plugs_follow_a_new_name_of_their_source(contro
     slot = Slot(socket="kiosk.vat-sum.add", key="", argument=name, message=value)
     waits = call("add", network="kiosk", socket="vat-sum.add", status=CallStatus.WAITING)
     arrival = Arrival(slot=slot, call=waits, mode="zip", needs=(name, "other"))
-    control.store.traffic.arrive([arrival])
+    control.store.traffic.joins.arrive([arrival])
     renaming.rename_processor(control, "tax/rate", "other")
     (carrier,) = (plug for plug in control.store.flows.plugs("kiosk") if "sum" in plug.name)
     assert (carrier.name, carrier.spec.source) == (name, "vat-other.find")
     assert named_target(carrier.spec) == "sum.add"  # so that functions can still send to it
     assert queues.waiting(control, [carrier.queue]) == {f"kiosk.{name}": 3}
-    assert [pile.argument for pile in control.store.traffic.piles("kiosk")] == [name]
+    assert [pile.argument for pile in control.store.traffic.joins.piles("kiosk")] == [name]
     assert is_current(control)
     undo.undo(control)
     assert networks(control) == before

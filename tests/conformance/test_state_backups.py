@@ -49,41 +49,41 @@ def backed_up(store: Store, spool: MessageSpool) -> list[str]:
 def unsent(store: Store) -> list[tuple[str, str]]:
     """Return queue and ID of all messages in the outbox, in the order in which they are sent."""
     later = store._clock.now() + timedelta(hours=1)
-    return [(sent.queue, sent.message.id) for sent in store.traffic.unsent(later, 1000)]
+    return [(sent.queue, sent.message.id) for sent in store.traffic.outbox.unsent(later, 1000)]
 
 
 def test_messages_sent_meanwhile_are_in_the_backup(
     store: Store, spool: MessageSpool, other: Store
 ) -> None:
     spool.take([outgoing("waits"), outgoing("done"), outgoing("dead", "shop.store.save.dead")])
-    store.dumps.keep_sent("ana")
+    store.sent_messages.keep_sent("ana")
     sent, left = outgoing("sent"), outgoing("left")
-    store.traffic.commit([finished("done", sent, left)])
-    store.traffic.commit([finished("dead", status=CallStatus.FAILED)], sent=[sent])
+    store.traffic.recorder.commit([finished("done", sent, left)])
+    store.traffic.recorder.commit([finished("dead", status=CallStatus.FAILED)], sent=[sent])
     assert unsent(store) == [("shop.store.save", "left")]
-    assert store.dumps.renew_backup("ana")
+    assert store.sent_messages.renew_backup("ana")
     lines = backed_up(store, spool)
-    store.dumps.forget_sent("ana")
+    store.sent_messages.forget_sent("ana")
     loaded = other.dumps.restore(iter(lines), "backup")
     assert loaded.rows["outbox"] == 4
     waits, dead = ("shop.store.save", "waits"), ("shop.store.save.dead", "dead")
     assert unsent(other)[:2] == [waits, dead]
     assert {name for _, name in unsent(other)} == {"waits", "dead", "sent", "left"}
-    assert other.traffic.result("done").body == b"1"
+    assert other.traffic.calls.result("done").body == b"1"
 
 
 def test_nothing_is_kept_after_a_backup(store: Store) -> None:
-    store.dumps.keep_sent("ana")
+    store.sent_messages.keep_sent("ana")
     with pytest.raises(Refused, match="ana is making a backup"):
-        store.dumps.keep_sent("ben")
-    store.dumps.forget_sent("ana")
-    store.traffic.commit([finished("a", outgoing("b"))])
-    store.traffic.sent([outgoing("b")])
+        store.sent_messages.keep_sent("ben")
+    store.sent_messages.forget_sent("ana")
+    store.traffic.recorder.commit([finished("a", outgoing("b"))])
+    store.traffic.outbox.mark_sent([outgoing("b")])
     with closing(MessageSpool(store._clock.now())) as spool:
-        store.dumps.keep_sent("ben")
-        assert not store.dumps.renew_backup("ana")
+        store.sent_messages.keep_sent("ben")
+        assert not store.sent_messages.renew_backup("ana")
         assert not any('"b"' in line for line in backed_up(store, spool))
-        store.dumps.forget_sent("ben")
+        store.sent_messages.forget_sent("ben")
 
 
 def test_what_daemons_held_is_free_after_a_restoration(
@@ -94,26 +94,28 @@ def test_what_daemons_held_is_free_after_a_restoration(
     claim = Claim(
         call_id=held.id, queue="shop.store.save", message=held, worker="w", expires_at=until
     )
-    store.traffic.claim([claim])
+    store.traffic.claims.claim([claim])
     running = {"status": CallStatus.RUNNING, "finished_at": None}
-    store.traffic.begun([stores.call("long", **running), stores.call("too-late", **running)])
-    store.traffic.lease_calls("w", [CallId("waits")], 3600)
+    store.traffic.recorder.begin(
+        [stores.call("long", **running), stores.call("too-late", **running)]
+    )
+    store.traffic.leases.lease_calls("w", [CallId("waits")], 3600)
     store.scheduling.acquire("s1", 3600)
     spool.take([outgoing("waits", delay=5.0), outgoing("later", delay=7200.0)])
-    store.dumps.keep_sent("ana")
+    store.sent_messages.keep_sent("ana")
     lines = backed_up(store, spool)
-    store.dumps.forget_sent("ana")
+    store.sent_messages.forget_sent("ana")
 
     loaded = other.dumps.restore(iter(lines), "backup")
     assert loaded.incomplete == 1
-    assert other.traffic.unsent(until, 10) == []
+    assert other.traffic.outbox.unsent(until, 10) == []
     now = other._clock.now()
     delays = [(other.timers.find(id_).due_at - now).total_seconds() for id_ in ("waits", "later")]
     assert delays[0] < 5.0
     assert 7000 < delays[1] < 7200
-    (free,) = other.traffic.expired_claims(other._clock.now(), 10)
+    (free,) = other.traffic.claims.expired_claims(other._clock.now(), 10)
     assert (free.call_id, free.worker) == ("long", "")
-    assert other.traffic.lease_calls("x", [CallId("waits")], 10) == {"waits"}
+    assert other.traffic.leases.lease_calls("x", [CallId("waits")], 10) == {"waits"}
     lease = other.scheduling.acquire("s2", 10)
     assert lease is not None
     assert lease.term == 2
@@ -121,14 +123,14 @@ def test_what_daemons_held_is_free_after_a_restoration(
 
 def test_a_replaced_database_continues_its_numbers(store: Store, spool: MessageSpool) -> None:
     stores.apply(store, stores.shop())
-    store.dumps.keep_sent("ana")
+    store.sent_messages.keep_sent("ana")
     lines = backed_up(store, spool)
-    store.dumps.forget_sent("ana")
+    store.sent_messages.forget_sent("ana")
     for holder in ("s1", "s2", "s3"):
         lease = store.scheduling.acquire(holder, 0.0)
     assert lease is not None
     stores.apply(store, stores.shop(name="other"))
-    store.traffic.commit([finished("later")])
+    store.traffic.recorder.commit([finished("later")])
     revision, event = store.revision(), store.events.list(newest=True, limit=1)[0].id
 
     with pytest.raises(Refused, match="is not empty"):
@@ -145,10 +147,10 @@ def test_a_replaced_database_continues_its_numbers(store: Store, spool: MessageS
 
 
 def test_daemons_that_use_the_database_are_found(store: Store) -> None:
-    assert store.dumps.running_daemons() == []
+    assert store.fleet.running_daemons() == []
     stores.beat(store, "h1")
     store.scheduling.acquire("s1", 60)
-    assert store.dumps.running_daemons() == ["scheduler s1", "agent h1"]
+    assert store.fleet.running_daemons() == ["scheduler s1", "agent h1"]
 
 
 def test_running_calls_are_awaited_until_their_message_is_stored(store: Store) -> None:
@@ -162,16 +164,16 @@ def test_running_calls_are_awaited_until_their_message_is_stored(store: Store) -
             busy=1, restarts=0, cpu_percent=0.0, memory=0, commit="", reason="", status=WorkerStatus.RUNNING,
         )
     )  # fmt: skip
-    store.dumps.keep_sent("ana")
+    store.sent_messages.keep_sent("ana")
     running = {"status": CallStatus.RUNNING, "finished_at": None}
-    store.traffic.begun([stores.call("a", worker="w1", **running)])
-    store.traffic.begun([stores.call("b", worker="dead", **running)])
+    store.traffic.recorder.begin([stores.call("a", worker="w1", **running)])
+    store.traffic.recorder.begin([stores.call("b", worker="dead", **running)])
     later = NOON + timedelta(seconds=1)
-    assert store.dumps.running_elsewhere(NOON) == []
-    assert store.dumps.running_elsewhere(later) == ["a"]
+    assert store.sent_messages.running_elsewhere(NOON) == []
+    assert store.sent_messages.running_elsewhere(later) == ["a"]
     held = stores.message("a")
-    store.traffic.claim(
+    store.traffic.claims.claim(
         [Claim(call_id=held.id, queue="q", message=held, worker="w1", expires_at=later)]
     )
-    assert store.dumps.running_elsewhere(later) == []
-    store.dumps.forget_sent("ana")
+    assert store.sent_messages.running_elsewhere(later) == []
+    store.sent_messages.forget_sent("ana")

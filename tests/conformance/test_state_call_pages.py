@@ -15,7 +15,7 @@ COUNT = 17
 
 @pytest.mark.parametrize("limit", [1, 5, COUNT, COUNT + 1])
 def test_pages_are_parts_of_the_whole(store: Store, limit: int) -> None:
-    store.traffic.commit(
+    store.traffic.recorder.commit(
         [
             finished(
                 f"c{number:02}",
@@ -31,10 +31,10 @@ def test_pages_are_parts_of_the_whole(store: Store, limit: int) -> None:
     for key in ("", *SORTED_AT_ONCE, *SORTED_IF_FEW):
         for sign in ("", "-") if key else ("",):
             wanted = CallFilter(sort=sign + key, limit=limit, ascending=limit == 5)
-            whole, _ = store.traffic.calls(CallFilter(sort=sign + key, ascending=limit == 5))
-            found, place = store.traffic.calls_after(wanted)
+            whole, _ = store.traffic.calls.page(CallFilter(sort=sign + key, ascending=limit == 5))
+            found, place = store.traffic.calls.page_after(wanted)
             while place is not None:
-                some, place = store.traffic.calls_after(wanted, place)
+                some, place = store.traffic.calls.page_after(wanted, place)
                 assert len(some) <= limit
                 found += some
             assert ids(found) == ids(whole), sign + key

@@ -32,7 +32,7 @@ def test_totals_and_position_are_stored_by_the_leader_only(store: Store) -> None
 def test_events_of_one_kind_continue_after_a_mark(store: Store) -> None:
     mark = store.events.mark()
     for name in ("c1", "c2", "c3"):
-        store.traffic.commit([finished(name)])
+        store.traffic.recorder.commit([finished(name)])
         store.scheduling.acquire(name, 0)
     first = store.events.stream(mark, kind=BATCH, limit=2)
     rest = store.events.stream(first[-1][0], kind=BATCH)

@@ -19,7 +19,7 @@ WORKER = "host.shop.parse.worker.1"
 def confirm(store: Store, position: int, *, pid: int = 9, seconds: float = 60.0) -> None:
     """Confirm as the worker of deployment d1."""
     made = Confirmation(worker=WORKER, pid=pid, network="shop", deployment="d1", position=position)
-    store.traffic.confirm(made, seconds)
+    store.traffic.confirmations.confirm(made, seconds)
 
 
 def report(store: Store, pid: int, status: WorkerStatus = WorkerStatus.RUNNING) -> None:
@@ -39,19 +39,21 @@ def cancelled(store: Store) -> int:
     beat(store, "host")
     step = Create(network="shop", processor="parse", agent="host", deployment="d1", cpus=1)
     assert store.fleet.place([step], term=None) == []
-    assert store.traffic.last_cancellation() == 0
-    store.traffic.cancel(CallId("c1"))
-    return store.traffic.last_cancellation()
+    assert store.traffic.confirmations.last_cancellation() == 0
+    store.traffic.cancels.cancel(CallId("c1"))
+    return store.traffic.confirmations.last_cancellation()
 
 
 def test_a_worker_is_awaited_from_its_first_confirmation_on(store: Store, cancelled: int) -> None:
-    assert store.traffic.unconfirmed(cancelled) == ([], [])
+    assert store.traffic.confirmations.unconfirmed(cancelled) == ([], [])
     confirm(store, 0)  # its agent has not reported it yet
-    assert store.traffic.unconfirmed(cancelled) == ([WORKER], [])
+    assert store.traffic.confirmations.unconfirmed(cancelled) == ([WORKER], [])
     confirm(store, cancelled)
-    assert store.traffic.unconfirmed(cancelled) == ([], [])
-    store.traffic.cancel(CallId("c2"))
-    assert store.traffic.unconfirmed(store.traffic.last_cancellation()) == ([WORKER], [])
+    assert store.traffic.confirmations.unconfirmed(cancelled) == ([], [])
+    store.traffic.cancels.cancel(CallId("c2"))
+    assert store.traffic.confirmations.unconfirmed(
+        store.traffic.confirmations.last_cancellation()
+    ) == ([WORKER], [])
 
 
 def test_a_worker_is_awaited_until_it_learns_that_its_network_was_renamed(
@@ -59,35 +61,35 @@ def test_a_worker_is_awaited_until_it_learns_that_its_network_was_renamed(
 ) -> None:
     confirm(store, 0)
     store.renaming.network("shop", "market", [])
-    assert store.traffic.unconfirmed(cancelled) == ([WORKER], [])
+    assert store.traffic.confirmations.unconfirmed(cancelled) == ([WORKER], [])
 
 
 def test_a_worker_that_has_ended_is_not_awaited(store: Store, cancelled: int) -> None:
     report(store, pid=9)
     confirm(store, 0)
     report(store, pid=0, status=WorkerStatus.FAILED)
-    assert store.traffic.unconfirmed(cancelled) == ([], [])
+    assert store.traffic.confirmations.unconfirmed(cancelled) == ([], [])
     confirm(store, 0, pid=10)
     report(store, pid=10)
-    assert store.traffic.unconfirmed(cancelled) == ([WORKER], [])
+    assert store.traffic.confirmations.unconfirmed(cancelled) == ([WORKER], [])
     store.fleet.forget_worker(WORKER)
-    assert store.traffic.unconfirmed(cancelled) == ([], [])
+    assert store.traffic.confirmations.unconfirmed(cancelled) == ([], [])
     confirm(store, 0, pid=11)
     store.fleet.forget_worker(WORKER)  # its record was deleted before, as with its network
-    assert store.traffic.unconfirmed(cancelled) == ([], [])
+    assert store.traffic.confirmations.unconfirmed(cancelled) == ([], [])
     confirm(store, 0, seconds=-1.0)  # neither the worker nor its agent has responded since
-    assert store.traffic.unconfirmed(cancelled) == ([], [])
+    assert store.traffic.confirmations.unconfirmed(cancelled) == ([], [])
 
 
 def test_workers_of_earlier_releases_are_listed_separately(store: Store, cancelled: int) -> None:
     report(store, pid=9, status=WorkerStatus.STARTING)  # it reads the cancellations first
-    assert store.traffic.unconfirmed(cancelled) == ([], [])
+    assert store.traffic.confirmations.unconfirmed(cancelled) == ([], [])
     report(store, pid=9)
-    assert store.traffic.unconfirmed(cancelled) == ([], [WORKER])
+    assert store.traffic.confirmations.unconfirmed(cancelled) == ([], [WORKER])
     confirm(store, cancelled, seconds=-1.0)  # it is none of them, but has stopped to respond
-    assert store.traffic.unconfirmed(cancelled) == ([WORKER], [])
+    assert store.traffic.confirmations.unconfirmed(cancelled) == ([WORKER], [])
     store.fleet.mark_agents(["host"], AgentStatus.LOST, term=None)
-    assert store.traffic.unconfirmed(cancelled) == ([], [])
+    assert store.traffic.confirmations.unconfirmed(cancelled) == ([], [])
 
 
 def test_confirmations_of_lost_hosts_are_deleted_after_a_day(store: Store, cancelled: int) -> None:
@@ -99,7 +101,7 @@ def test_confirmations_of_lost_hosts_are_deleted_after_a_day(store: Store, cance
         made = Confirmation(
             worker="lost", pid=9, network="shop", deployment=f"lost{number}", position=1
         )
-        store.traffic.confirm(made, -3600.0 * hours)
+        store.traffic.confirmations.confirm(made, -3600.0 * hours)
     assert [name for name, _ in confirmed()] == ["cancelled/shop/lost0", "cancelled/shop/lost1"]
     confirm(store, cancelled)
     assert confirmed() == [("cancelled/shop/d1", cancelled), ("cancelled/shop/lost0", 1)]

@@ -23,10 +23,12 @@ def dump(store: Store) -> list[str]:
     """The lines of a dump with every kind of value."""
     stores.apply(store, stores.shop())
     stores.beat(store, "h1")
-    store.traffic.commit([stores.finished(f"c{number}", result=b"\x00\xff") for number in range(5)])
+    store.traffic.recorder.commit(
+        [stores.finished(f"c{number}", result=b"\x00\xff") for number in range(5)]
+    )
     failure = Failure(type="ValueError", message="ü 😀\n")
     failed = stores.finished("c9", status=CallStatus.FAILED, failure=failure)
-    store.traffic.commit([failed])
+    store.traffic.recorder.commit([failed])
     return dumped(store)
 
 
@@ -64,7 +66,7 @@ def test_a_loaded_database_equals_the_dumped_one(dump: list[str], other: Store) 
     rows = other.dumps.load(iter(dump), "dump")
     assert (rows["call"], rows["processor"], rows["agent"]) == (6, 2, 1)
     assert rows_of(dumped(other)) == rows_of(dump)
-    assert other.traffic.result("c1").body == b"\x00\xff"
+    assert other.traffic.calls.result("c1").body == b"\x00\xff"
     other.check_schema()
 
 
@@ -73,7 +75,7 @@ def test_new_rows_are_numbered_after_the_loaded_ones(
 ) -> None:
     last = store.events.list(newest=True, limit=1)[0].id
     other.dumps.load(iter(dump), "dump")
-    other.traffic.commit([stores.finished("later")])
+    other.traffic.recorder.commit([stores.finished("later")])
     stores.beat(other, "h2")
     assert other.events.list(newest=True, limit=1)[0].id > last
 

@@ -21,9 +21,11 @@ def test_an_excerpt_has_the_newest_calls_and_older_failures(
     apply(store, shop())
     beat(store, "h1", labels={"gpu": "yes"})
     failure = Failure(type="ValueError", message="no", input={"a": 1})
-    store.traffic.commit([finished("c0", result=None, status=CallStatus.FAILED, failure=failure)])
+    store.traffic.recorder.commit(
+        [finished("c0", result=None, status=CallStatus.FAILED, failure=failure)]
+    )
     for number in range(1, 6):
-        store.traffic.commit([finished(f"c{number}")])
+        store.traffic.recorder.commit([finished(f"c{number}")])
     monkeypatch.setitem(excerpts._LIMITS, "call", 3)
     found = Excerpts(store.dumps.database).newest()
     assert {"result", "outbox", "secret", "token", "account"}.isdisjoint(
@@ -34,9 +36,9 @@ def test_an_excerpt_has_the_newest_calls_and_older_failures(
     try:
         text = (line.decode().removesuffix("\n") for line in lines(found))
         copy.dumps.load(text, "excerpt")
-        calls, _ = copy.traffic.calls(CallFilter(limit=10))
+        calls, _ = copy.traffic.calls.page(CallFilter(limit=10))
         assert sorted(ids(calls)) == ["c0", "c3", "c4", "c5"]
-        assert copy.traffic.call(calls[-1].id).failure == failure
+        assert copy.traffic.calls.get(calls[-1].id).failure == failure
         assert copy.flows.spec("shop") == store.flows.spec("shop")
         assert copy.fleet.agent("h1") == store.fleet.agent("h1")
     finally:

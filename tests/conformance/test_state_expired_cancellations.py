@@ -18,29 +18,31 @@ LATER = datetime.max.replace(tzinfo=UTC)
 def test_a_cancellation_expires_with_the_record_of_its_call(store: Store) -> None:
     limited = [in_network(network, alone("c2")) for network in ("shop", "other")]
     for name in ("c1", "queued"):
-        store.traffic.cancel(CallId(name))
+        store.traffic.cancels.cancel(CallId(name))
     database = store._database
     rows = [(key, 0) for key in limited]
     database.run(lambda: insert_new(database, "dropped", ("id", "at"), rows), Mode.WRITE)
-    store.traffic.cancel_run(RunId("c1"))
-    store.traffic.commit([finished(name, status=CallStatus.CANCELLED) for name in ("c1", "c2")])
-    assert store.traffic.expire(LATER, 10, with_cancellations=True) == 2
-    assert sorted(store.traffic.dropped(0)[1]) == ["c1", alone("queued"), limited[1]]
+    store.traffic.cancels.cancel_run(RunId("c1"))
+    store.traffic.recorder.commit(
+        [finished(name, status=CallStatus.CANCELLED) for name in ("c1", "c2")]
+    )
+    assert store.traffic.calls.expire(LATER, 10, with_cancellations=True) == 2
+    assert sorted(store.traffic.cancels.dropped(0)[1]) == ["c1", alone("queued"), limited[1]]
 
 
 def test_a_call_that_failed_before_its_cancellation_stays_cancelled(store: Store) -> None:
     """Its dead letter may outlive its record."""
     for name, status in (("c1", CallStatus.FAILED), ("c2", CallStatus.FINISHED)):
-        store.traffic.cancel(CallId(name))
-        store.traffic.commit([finished(name, status=status)])
-    assert store.traffic.expire(LATER, 10, with_cancellations=True) == 2
-    assert store.traffic.dropped(0)[1] == [alone("c1")]
+        store.traffic.cancels.cancel(CallId(name))
+        store.traffic.recorder.commit([finished(name, status=status)])
+    assert store.traffic.calls.expire(LATER, 10, with_cancellations=True) == 2
+    assert store.traffic.cancels.dropped(0)[1] == [alone("c1")]
 
 
 def test_a_call_that_is_deleted_by_hand_stays_cancelled(store: Store) -> None:
     for name in ("c1", "c2"):
-        store.traffic.cancel(CallId(name))
-        store.traffic.commit([finished(name, status=CallStatus.CANCELLED)])
-    assert store.traffic.delete_calls(CallFilter(text="c1")) == 1
-    assert store.traffic.expire(LATER, 10) == 1
-    assert store.traffic.dropped(0)[1] == [alone("c1"), alone("c2")]
+        store.traffic.cancels.cancel(CallId(name))
+        store.traffic.recorder.commit([finished(name, status=CallStatus.CANCELLED)])
+    assert store.traffic.calls.delete(CallFilter(text="c1")) == 1
+    assert store.traffic.calls.expire(LATER, 10) == 1
+    assert store.traffic.cancels.dropped(0)[1] == [alone("c1"), alone("c2")]

@@ -349,7 +349,7 @@ def test_deleting_a_network_leaves_no_orphan(store: Store) -> None:
     beat(store, "host")
     step = Create(network="shop", processor="store", agent="host", deployment="d", cpus=1)
     assert store.fleet.place([step], term=None) == []
-    store.traffic.commit([finished("c1")])
+    store.traffic.recorder.commit([finished("c1")])
     counts = store.flows.delete_network("shop")
     assert counts["network"] == 1
     assert (counts["processor"], counts["socket"], counts["plug"]) == (2, 3, 1)

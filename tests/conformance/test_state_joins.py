@@ -36,12 +36,12 @@ def arrival(id_: str, argument: str, *needs: str, mode: str = "zip", **fields: A
 def arrive(store: Store, *args: Any, **fields: Any) -> list[str] | None:
     """The ids of the values that this arrival fires with."""
     made = arrival(*args, **fields)
-    slots = store.traffic.arrive([made])[made.call.id]
+    slots = store.traffic.joins.arrive([made])[made.call.id]
     return None if slots is None else [slot.message.id for slot in slots]
 
 
 def status(store: Store, id_: str) -> CallStatus:
-    return store.traffic.call(id_).status
+    return store.traffic.calls.get(id_).status
 
 
 def test_zip_uses_each_value_once_in_order(store: Store) -> None:
@@ -54,8 +54,8 @@ def test_zip_uses_each_value_once_in_order(store: Store) -> None:
     assert status(store, "l1") is CallStatus.JOINED
     assert status(store, "r1") is CallStatus.RECEIVED
     assert status(store, "r3") is CallStatus.WAITING
-    assert store.traffic.finished(["l1"])[CallId("l1")].status is CallStatus.JOINED
-    assert store.traffic.finished(["r1", "r3"]) == {}
+    assert store.traffic.recorder.known(["l1"])[CallId("l1")].status is CallStatus.JOINED
+    assert store.traffic.recorder.known(["r1", "r3"]) == {}
 
 
 def test_values_come_in_the_order_of_the_signature_then_the_others(store: Store) -> None:
@@ -84,9 +84,11 @@ def test_a_repeat_gets_the_same_answer(store: Store) -> None:
     for _ in range(3):
         assert arrive(store, "r1", "right", *needs) == ["l1", "r1"]
     assert arrive(store, "l1", "left", *needs) is None
-    store.traffic.commit([finished("r1", outgoing("r1", attempt=2), status=CallStatus.RETRYING)])
+    store.traffic.recorder.commit(
+        [finished("r1", outgoing("r1", attempt=2), status=CallStatus.RETRYING)]
+    )
     assert arrive(store, "r1", "right", *needs) == ["l1", "r1"]
-    store.traffic.commit([finished("r1")])
+    store.traffic.recorder.commit([finished("r1")])
     assert arrive(store, "r1", "right", *needs) is None
     assert arrive(store, "l1", "left", *needs) is None
     assert store.dump()["slot"] == store.dump()["firing"] == []
@@ -96,7 +98,7 @@ def test_an_unrecorded_firing_is_closed_too(store: Store) -> None:
     assert arrive(store, "x", "extra") == ["x"]
     item = finished("x")
     item.record = False
-    store.traffic.commit([item])
+    store.traffic.recorder.commit([item])
     assert status(store, "x") is CallStatus.FINISHED
     assert arrive(store, "x", "extra") is None
 
@@ -111,7 +113,7 @@ def test_latest_combines_the_newest(store: Store) -> None:
     assert arrive(store, "l3", "left", *needs, **latest) == ["l3", "r2"]
     assert arrive(store, "r1", "right", *needs, **latest) == ["l2", "r1"]
     assert [status(store, each) for each in ("l1", "l2")] == [CallStatus.JOINED] * 2
-    store.traffic.commit([finished("r1"), finished("r2")])
+    store.traffic.recorder.commit([finished("r1"), finished("r2")])
     assert arrive(store, "r1", "right", *needs, **latest) is None
     assert arrive(store, "l4", "left", *needs, **latest) == ["l4", "r2"]
 
@@ -137,10 +139,10 @@ def test_gathers_are_completed_by_batches_of_any_size(store: Store) -> None:
         answers: dict[CallId, list[Slot] | None] = {}
         for start in range(0, len(made), size):
             batch = made[start : start + size]
-            answers |= store.traffic.arrive([*batch, batch[0]])
+            answers |= store.traffic.joins.arrive([*batch, batch[0]])
         (fired,) = [answer for answer in answers.values() if answer]
         assert [slot.argument for slot in fired] == ["0", "1", "2", "3", "4", "5"]
-        again = store.traffic.arrive(made)
+        again = store.traffic.joins.arrive(made)
         assert again == answers
         assert {status(store, f"{size}.{n}") for n in (0, 1, 2, 4, 5)} == {CallStatus.JOINED}
         assert status(store, f"{size}.3") is CallStatus.WAITING
@@ -151,7 +153,7 @@ def test_gathers_are_completed_by_batches_of_any_size(store: Store) -> None:
 def test_a_batch_may_complete_itself(store: Store) -> None:
     needs = ("left", "right")
     batch = [arrival("l1", "left", *needs), arrival("r1", "right", *needs)]
-    answers = store.traffic.arrive(batch)
+    answers = store.traffic.joins.arrive(batch)
     assert answers["l1"] is None
     assert [slot.message.body for slot in answers["r1"] or ()] == [b"l1", b"r1"]
 
@@ -193,7 +195,7 @@ def test_many_workers_fire_each_pair_once(store: Store, state_url: str) -> None:
         thread.join(PATIENCE)
     assert len(fired) == 24
     assert len({left for left, _ in fired}) == len({right for _, right in fired}) == 24
-    joined = store.traffic.calls(CallFilter(status=(CallStatus.JOINED,)))[1]
+    joined = store.traffic.calls.page(CallFilter(status=(CallStatus.JOINED,)))[1]
     assert joined == 24
 
 
@@ -276,7 +278,7 @@ def test_joins_do_as_the_model(store: Store, mode: str, steps: list[tuple[str, i
             id_ = known[choice % len(known)]
             argument = arguments[id_]
         if act == "finish" and model.answers.get(id_) is not None:
-            store.traffic.commit([finished(id_)])
+            store.traffic.recorder.commit([finished(id_)])
             model.finish(id_)
         assert arrive(store, id_, argument, *needs, mode=mode) == model.arrive(id_, argument)
     fired = {id_ for id_, answer in model.answers.items() if answer is not None}
@@ -310,7 +312,7 @@ def test_a_batch_does_as_its_values_one_by_one(
             argument = told.setdefault(id_, argument)
             key = "k" if number % 3 == 0 else ""
             made.append(arrival(id_, argument, "b", "a", key=key, mode=mode))
-        answers = store.traffic.arrive(made)
+        answers = store.traffic.joins.arrive(made)
         for each in made:
             model = models[each.slot.key]
             expected = model.arrive(each.call.id, each.slot.argument)
@@ -322,9 +324,11 @@ def test_a_batch_does_as_its_values_one_by_one(
 
 def test_a_replaced_call_keeps_its_record(store: Store) -> None:
     made = arrival("l1", "left", "left", "right")
-    store.traffic.arrive([structs.replace(made, call=structs.replace(made.call, worker="w7"))])
-    assert store.traffic.call("l1").worker == "w7"
-    assert store.traffic.finished([CallId("l1")]) == {}
+    store.traffic.joins.arrive(
+        [structs.replace(made, call=structs.replace(made.call, worker="w7"))]
+    )
+    assert store.traffic.calls.get("l1").worker == "w7"
+    assert store.traffic.recorder.known([CallId("l1")]) == {}
 
 
 def test_what_waits_is_counted_by_argument(store: Store) -> None:
@@ -333,20 +337,20 @@ def test_what_waits_is_counted_by_argument(store: Store) -> None:
         arrive(store, id_, "left", *needs)
     arrive(store, "r1", "right", *needs, key="run9")
     arrive(store, "g1", "1", mode="gather", total=3, key="parse.rows-store.save:m")
-    found = [(pile.key, pile.argument, pile.count) for pile in store.traffic.piles("shop")]
+    found = [(pile.key, pile.argument, pile.count) for pile in store.traffic.joins.piles("shop")]
     assert sorted(found) == [("", "left", 2), ("run9", "right", 1)]
-    assert store.traffic.piles("shop") == store.traffic.piles(socket=SOCKET)
-    assert store.traffic.piles("sho") == []
-    (gathering,) = store.traffic.gatherings("shop")
+    assert store.traffic.joins.piles("shop") == store.traffic.joins.piles(socket=SOCKET)
+    assert store.traffic.joins.piles("sho") == []
+    (gathering,) = store.traffic.joins.gatherings("shop")
     assert (gathering.arrived, gathering.key) == (1, "parse.rows-store.save:m")
-    assert [slot.message.id for slot in store.traffic.held(SOCKET, "", limit=1)] == ["l1"]
+    assert [slot.message.id for slot in store.traffic.joins.held(SOCKET, "", limit=1)] == ["l1"]
 
 
 def test_values_of_a_cancelled_run_meet_nobody(store: Store) -> None:
     needs = ("left", "right")
     assert arrive(store, "l1", "left", *needs) is None
     assert arrive(store, "0", "0", mode="gather", key="run:c", total=2) is None
-    gone = store.traffic.cancel_run(RunId("run"))
+    gone = store.traffic.cancels.cancel_run(RunId("run"))
     assert (gone.calls, gone.values) == (0, 2)
     assert status(store, "l1") is CallStatus.CANCELLED
     assert store.dump()["slot"] == store.dump()["gathering"] == []

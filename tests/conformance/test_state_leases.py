@@ -14,7 +14,7 @@ LONG = 3600.0
 
 
 def test_a_call_is_leased_to_one_worker(store: Store) -> None:
-    calls = store.traffic
+    calls = store.traffic.leases
     assert calls.lease_calls("w1", [A, B], LONG) == {A, B}
     assert calls.lease_calls("w2", [B, C], LONG) == {C}
     assert calls.lease_calls("w1", [A, B, C], LONG) == {A, B}
@@ -25,7 +25,7 @@ def test_a_call_is_leased_to_one_worker(store: Store) -> None:
 
 
 def test_a_lease_that_is_not_renewed_goes_to_another_worker(store: Store) -> None:
-    calls = store.traffic
+    calls = store.traffic.leases
     calls.lease_calls("w1", [A, B], -1)
     calls.lease_calls("w3", [C], LONG)
     assert calls.lease_calls("w2", [A, C], LONG) == {A}
@@ -34,7 +34,7 @@ def test_a_lease_that_is_not_renewed_goes_to_another_worker(store: Store) -> Non
 
 
 def test_a_worker_that_ends_releases_all_its_leases_and_no_other(store: Store) -> None:
-    calls = store.traffic
+    calls = store.traffic.leases
     calls.lease_calls("w1", [A, B], LONG)
     calls.lease_calls("w2", [C], LONG)
     assert store.scheduling.acquire("s1", LONG)
@@ -46,15 +46,18 @@ def test_a_worker_that_ends_releases_all_its_leases_and_no_other(store: Store) -
 
 
 def test_what_a_worker_tries_to_send_is_left_to_it(store: Store) -> None:
-    calls = store.traffic
-    calls.commit([finished(id_, outgoing(f"{id_}1")) for id_ in (A, B)])
+    calls = store.traffic.leases
+    store.traffic.recorder.commit([finished(id_, outgoing(f"{id_}1")) for id_ in (A, B)])
     calls.lease_calls("w1", [A], LONG)
     later = NOON.replace(year=2100)
-    assert [each.message.id for each in calls.unsent(later, 10)] == ["b1"]
+    assert [each.message.id for each in store.traffic.outbox.unsent(later, 10)] == ["b1"]
     calls.lease_calls("w1", [CallId("b1")], LONG)  # it runs the message itself
-    assert calls.unsent(later, 10) == []
+    assert store.traffic.outbox.unsent(later, 10) == []
     calls.release_calls("w1")
-    assert sorted(each.message.id for each in calls.unsent(later, 10)) == ["a1", "b1"]
+    assert sorted(each.message.id for each in store.traffic.outbox.unsent(later, 10)) == [
+        "a1",
+        "b1",
+    ]
 
 
 def test_one_of_many_workers_gets_the_lease(store: Store, state_url: str) -> None:
@@ -64,7 +67,7 @@ def test_one_of_many_workers_gets_the_lease(store: Store, state_url: str) -> Non
     def lease(worker: str) -> None:
         own = open_store(state_url)
         together.wait(PATIENCE)
-        won[worker] = own.traffic.lease_calls(worker, ids, LONG)
+        won[worker] = own.traffic.leases.lease_calls(worker, ids, LONG)
         own.close()
 
     threads = [threading.Thread(target=lease, args=(f"w{number}",)) for number in range(4)]

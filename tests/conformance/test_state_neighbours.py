@@ -110,13 +110,13 @@ def test_backup_restore_and_drop_leave_other_tables_and_nothing_else(
 ) -> None:
     execute(url, "CREATE TABLE sent_message AS SELECT 7 AS id")
     shared.migrate()
-    shared.dumps.keep_sent("test")
-    shared.dumps.forget_sent("test")
+    shared.sent_messages.keep_sent("test")
+    shared.sent_messages.forget_sent("test")
     shared.dumps.restore(iter(dump), "dump", replace=True)
     altered = [line.replace('"table":"sample"', '"table":"sent_message"') for line in dump]
     with pytest.raises(InvalidInput, match='no table "sent_message"'):
         shared.dumps.restore(iter(altered), "dump", replace=True)
-    shared.dumps.keep_sent("test")
+    shared.sent_messages.keep_sent("test")
     shared.drop()
     assert objects(url) == {"sent_message"}
     assert execute(url, "SELECT * FROM sent_message") == [(7,)]
@@ -147,7 +147,7 @@ def test_an_installation_later_in_the_search_path_is_kept(shared_postgres: Postg
         closing(open_store(f"{url}?options=-csearch_path%3Dsecond,public")) as second,
     ):
         first.migrate()
-        first.dumps.keep_sent("test")
+        first.sent_messages.keep_sent("test")
         before = objects(url)
         execute(url, "CREATE SCHEMA second")
         second.migrate()
@@ -173,8 +173,8 @@ def test_rows_of_all_tables_can_be_deleted_under_a_publication(
     shared_postgres.query("CREATE PUBLICATION everything FOR ALL TABLES", database=name)
     with closing(open_store(postgres_empty_url)) as store:
         store.migrate()
-        store.dumps.keep_sent("test")
-        store.dumps.forget_sent("test")
+        store.sent_messages.keep_sent("test")
+        store.sent_messages.forget_sent("test")
     tables = execute(postgres_empty_url, "SELECT tablename FROM pg_publication_tables")
     assert {("sample",), ("flowctl_sent_message",)} < set(tables)
     execute(postgres_empty_url, *(f'DELETE FROM "{table}"' for (table,) in tables))

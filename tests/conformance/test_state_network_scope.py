@@ -21,7 +21,7 @@ def both(store: Store) -> Store:
     """Two networks that are the same but for their names, each with a recorded call."""
     for network in ("shop", "mail"):
         apply(store, shop(name=network))
-        store.traffic.commit([finished(f"{network}-call", network=network, run_id="run")])
+        store.traffic.recorder.commit([finished(f"{network}-call", network=network, run_id="run")])
     return store
 
 
@@ -48,15 +48,15 @@ def test_reading_finds_only_these_networks(both: Store) -> None:
 
 def test_calls_and_results_of_other_networks_are_not_found(both: Store) -> None:
     limited = both.limited(["shop"])
-    found, total = limited.traffic.calls(CallFilter(since=NOON - timedelta(days=1)))
+    found, total = limited.traffic.calls.page(CallFilter(since=NOON - timedelta(days=1)))
     assert (ids(found), total) == (["shop-call"], 1)
-    assert ids(limited.traffic.run("run")) == ["shop-call"]
-    assert limited.traffic.run_count("run").calls == 1
-    assert [call.id for call, _ in limited.traffic.outcomes(["shop-call", "mail-call"])] == [
+    assert ids(limited.traffic.calls.run("run")) == ["shop-call"]
+    assert limited.traffic.calls.run_count("run").calls == 1
+    assert [call.id for call, _ in limited.traffic.calls.outcomes(["shop-call", "mail-call"])] == [
         "shop-call"
     ]
-    assert limited.traffic.result("shop-call").body == b"1"
-    for read in (limited.traffic.call, limited.traffic.result):
+    assert limited.traffic.calls.result("shop-call").body == b"1"
+    for read in (limited.traffic.calls.get, limited.traffic.calls.result):
         with pytest.raises(NotFound):
             read("mail-call")
 

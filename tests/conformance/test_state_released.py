@@ -56,12 +56,12 @@ def test_a_store_of_the_release_opens_whole(released: Store) -> None:
     }  # fmt: skip
     assert processors["store"].requested_status is Desired.STOPPED
     assert processors["price"].spec.env == {"CURRENCY": "EUR"}
-    calls, _ = released.traffic.calls(CallFilter(limit=100))
+    calls, _ = released.traffic.calls.page(CallFilter(limit=100))
     assert len(calls) == 9
     (failed,) = (call for call in calls if call.status is CallStatus.FAILED)
     assert (failed.socket, failed.attempt) == ("price.total", 3)
     first = min(calls, key=lambda call: call.started_at)
-    assert json.loads(released.traffic.result(first.id).body) == ["1", "2.5", "3"]
+    assert json.loads(released.traffic.calls.result(first.id).body) == ["1", "2.5", "3"]
     workers = released.fleet.workers()
     assert {worker.executors for worker in workers} == {1, 3}
     assert {(worker.generation, worker.requested_restarts) for worker in workers} == {(-1, -1)}

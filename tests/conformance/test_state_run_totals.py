@@ -23,9 +23,9 @@ def test_totals_equal_the_sum_of_the_calls(store: Store) -> None:
         call("b0", run_id=RunId("b"), sent_at=None, received_at=None, started_at=None),
         call("c0", run_id=RunId("c"), socket="store.save"),
     ]
-    store.traffic.commit([finished(each.id, **_fields(each)) for each in calls])
-    totals = {run.id: run for run in store.traffic.run_totals(["a", "b", "c", "none"])}
-    assert totals == {run: summed(store.traffic.run(run)) for run in ("a", "b", "c")}
+    store.traffic.recorder.commit([finished(each.id, **_fields(each)) for each in calls])
+    totals = {run.id: run for run in store.traffic.calls.run_totals(["a", "b", "c", "none"])}
+    assert totals == {run: summed(store.traffic.calls.run(run)) for run in ("a", "b", "c")}
     assert (totals["a"].socket, totals["a"].calls, totals["a"].failed) == ("parse.rows", 3, 1)
 
 

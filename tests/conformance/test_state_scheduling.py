@@ -93,7 +93,7 @@ def test_a_due_time_is_fired_once(store: Store) -> None:
     )
     assert store.scheduling.last_fire("shop.parse.tick") == NOON + timedelta(seconds=3)
     assert store.scheduling.last_fire("none") is None
-    assert [each.message.id for each in store.traffic.unsent(LATER, 9)] == ["f1", "f2", "f3"]
+    assert [each.message.id for each in store.traffic.outbox.unsent(LATER, 9)] == ["f1", "f2", "f3"]
 
 
 def test_a_waiting_due_time_is_sent_once_and_does_not_expire(store: Store) -> None:
@@ -112,7 +112,7 @@ def test_a_deposed_leader_fires_nothing(store: Store) -> None:
     store.scheduling.acquire("b", 60)
     with pytest.raises(Conflict, match="term 1 of the leader is over, now it is 2"):
         store.scheduling.fire([(fire(1), outgoing("f1"))], term=1)
-    assert store.traffic.unsent(LATER, 9) == []
+    assert store.traffic.outbox.unsent(LATER, 9) == []
 
 
 def test_samples_are_kept_in_order_and_expire(store: Store) -> None:

@@ -201,10 +201,10 @@ def test_an_older_schema_is_named(fresh_url: str) -> None:
 
 def test_what_no_column_holds_is_bad_input(store: Store) -> None:
     with pytest.raises(InvalidInput):
-        store.traffic.commit([finished("c1", attempt=2**70)])
+        store.traffic.recorder.commit([finished("c1", attempt=2**70)])
     with pytest.raises(InvalidInput):
         store.flows.network("half \ud800")
-    store.traffic.commit([finished("c1")])
+    store.traffic.recorder.commit([finished("c1")])
 
 
 def test_what_a_newer_program_wrote_is_told(store: Store) -> None:

@@ -29,8 +29,8 @@ def steps(store: Store, after: Mark) -> list[tuple[str, int, str]]:
 
 def test_a_commit_tells_three_steps_of_each_call_and_listings_leave_them_out(store: Store) -> None:
     before = store.events.mark()
-    store.traffic.commit([finished("c1"), finished("c2", status=CallStatus.FAILED)])
-    store.traffic.commit([finished("c1")])
+    store.traffic.recorder.commit([finished("c1"), finished("c2", status=CallStatus.FAILED)])
+    store.traffic.recorder.commit([finished("c1")])
     assert steps(store, before) == [
         (name, 1, step) for name in ("c1", "c2") for step in ("received", "prerun", "postrun")
     ]
@@ -62,18 +62,18 @@ def test_only_transactions_that_can_write_events_hold_them_back(
 def test_what_began_before_is_not_told_again(store: Store) -> None:
     before = store.events.mark()
     running = call("c1", status=CallStatus.RUNNING, finished_at=None)
-    store.traffic.begun([running])
-    store.traffic.begun([structs.replace(running, worker="another")])
+    store.traffic.recorder.begin([running])
+    store.traffic.recorder.begin([structs.replace(running, worker="another")])
     assert steps(store, before) == [("c1", 1, "received"), ("c1", 1, "prerun")]
     made = finished("c1")
     made.is_told = True
-    store.traffic.commit([made])
+    store.traffic.recorder.commit([made])
     assert steps(store, before)[2:] == [("c1", 1, "postrun")]
 
 
 def test_a_canvas_that_has_begun_is_not_told_as_ended(store: Store) -> None:
     before = store.events.mark()
-    store.traffic.commit([finished("c1", status=CallStatus.WAITING, finished_at=None)])
+    store.traffic.recorder.commit([finished("c1", status=CallStatus.WAITING, finished_at=None)])
     assert steps(store, before) == [("c1", 1, "received"), ("c1", 1, "prerun")]
 
 
@@ -81,7 +81,9 @@ def test_what_never_ran_and_what_is_not_recorded_is_not_told(store: Store) -> No
     before = store.events.mark()
     loose = finished("c1")
     loose.record = False
-    store.traffic.commit([loose, finished("c2", started_at=None, status=CallStatus.CANCELLED)])
+    store.traffic.recorder.commit(
+        [loose, finished("c2", started_at=None, status=CallStatus.CANCELLED)]
+    )
     assert steps(store, before) == []
 
 
@@ -91,7 +93,7 @@ def test_many_writers_and_a_follower_who_misses_nothing(store: Store, state_url:
     def write(mine: list[str]) -> None:
         own = open_store(state_url)
         for name in mine:
-            own.traffic.commit([finished(name)])
+            own.traffic.recorder.commit([finished(name)])
         own.close()
 
     mark = store.events.mark()

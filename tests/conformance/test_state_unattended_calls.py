@@ -14,22 +14,24 @@ from tests.stores import apply, beat, call, shop
 
 def begin(store: Store, *workers: str, age: float = 60.0) -> None:
     """Record a running call for each worker, with the name of the worker as its ID."""
-    started = store.traffic.database.clock.now() - timedelta(seconds=age)
+    started = store.traffic.calls.database.clock.now() - timedelta(seconds=age)
     running = {"status": CallStatus.RUNNING, "started_at": started, "finished_at": None}
-    store.traffic.begun([call(name, worker=name, **running) for name in workers])
+    store.traffic.recorder.begin([call(name, worker=name, **running) for name in workers])
 
 
 def still_running(store: Store, *names: str) -> list[str]:
-    return [name for name in names if store.traffic.call(CallId(name)).status is CallStatus.RUNNING]
+    return [
+        name for name in names if store.traffic.calls.get(CallId(name)).status is CallStatus.RUNNING
+    ]
 
 
 def test_the_end_of_a_worker_resets_its_calls_so_that_they_run_again(store: Store) -> None:
     begin(store, "ended", "other")
-    store.traffic.lease_calls("ended", [CallId("ended")], 60.0)
+    store.traffic.leases.lease_calls("ended", [CallId("ended")], 60.0)
     store.fleet.forget_worker("ended")
-    assert store.traffic.lease_calls("next", [CallId("ended")], 60.0)
+    assert store.traffic.leases.lease_calls("next", [CallId("ended")], 60.0)
     assert still_running(store, "ended", "other") == ["other"]
-    known = store.traffic.finished([CallId("ended")]).get(CallId("ended"))
+    known = store.traffic.recorder.known([CallId("ended")]).get(CallId("ended"))
     assert known is None or not known.covers(1)
 
 
@@ -47,7 +49,7 @@ def test_calls_without_a_sign_of_their_worker_are_reset(store: Store) -> None:
     )  # fmt: skip
     begin(store, "dead", "leased", "busy")
     begin(store, "new", age=1.0)
-    store.traffic.lease_calls("leased", [CallId("leased")], 60.0)
-    assert store.traffic.reset_unattended() == 1
+    store.traffic.leases.lease_calls("leased", [CallId("leased")], 60.0)
+    assert store.traffic.leases.reset_unattended() == 1
     assert still_running(store, "dead", "leased", "busy", "new") == ["leased", "busy", "new"]
-    assert store.traffic.reset_unattended() == 0
+    assert store.traffic.leases.reset_unattended() == 0

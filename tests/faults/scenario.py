@@ -142,7 +142,7 @@ class Site:
         missing = {checker.last_ids(first, messages.PLUGS) for first in accepted}
 
         def is_done() -> bool:
-            found = self.control.store.traffic.finished(sorted(missing)[:500])
+            found = self.control.store.traffic.recorder.known(sorted(missing)[:500])
             missing.difference_update(
                 call for call, known in found.items() if known.status is CallStatus.FINISHED
             )

@@ -40,7 +40,7 @@ def start(site: Site, folder: Path) -> None:
 
 def schedule_fires(site: Site) -> None:
     def calls() -> set[str]:
-        found, _ = site.control.store.traffic.calls(CallFilter(network="timed", limit=1000))
+        found, _ = site.control.store.traffic.calls.page(CallFilter(network="timed", limit=1000))
         return {call.id for call in found}
 
     before = calls()
@@ -49,7 +49,7 @@ def schedule_fires(site: Site) -> None:
 
 
 def records_have_the_real_time(site: Site) -> None:
-    calls, _ = site.control.store.traffic.calls(CallFilter(limit=100_000))
+    calls, _ = site.control.store.traffic.calls.page(CallFilter(limit=100_000))
     times = [call.finished_at for call in calls if call.finished_at]
     assert times
     assert max(abs(datetime.now(UTC) - time) for time in times) < timedelta(hours=1)
@@ -57,7 +57,7 @@ def records_have_the_real_time(site: Site) -> None:
 
 def records_are_off_by(site: Site, days: int) -> None:
     def has_one() -> bool:
-        calls, _ = site.control.store.traffic.calls(CallFilter(limit=100_000))
+        calls, _ = site.control.store.traffic.calls.page(CallFilter(limit=100_000))
         expected = datetime.now(UTC) + timedelta(days=days)
         times = [call.finished_at for call in calls if call.finished_at]
         return any(abs(time - expected) < timedelta(hours=1) for time in times)

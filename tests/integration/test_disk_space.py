@@ -33,9 +33,11 @@ def store(file: Path) -> Iterator[Store]:
 
 def fill_and_delete(store: Store) -> None:
     for number in range(10):
-        store.traffic.commit([stores.finished(f"old{number}", result=os.urandom(MEGABYTE))])
-    store.traffic.expire(stores.NOON + timedelta(days=1), 100, "")
-    store.traffic.commit([stores.finished("kept")])
+        store.traffic.recorder.commit(
+            [stores.finished(f"old{number}", result=os.urandom(MEGABYTE))]
+        )
+    store.traffic.calls.expire(stores.NOON + timedelta(days=1), 100, "")
+    store.traffic.recorder.commit([stores.finished("kept")])
 
 
 def make_earlier(file: Path, *statements: str) -> None:
@@ -64,7 +66,7 @@ def test_the_files_shrink_while_others_have_them_open(
                 monkeypatch.setattr(disk_space, "REWRITTEN_IN_USE", 0)
             assert store.disk_space.release() > 9 * MEGABYTE
             assert size_of(file) < MEGABYTE
-            assert other.traffic.result("kept") is not None
+            assert other.traffic.calls.result("kept") is not None
             is_earlier = False  # only the first time is it rewritten
 
 

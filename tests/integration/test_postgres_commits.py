@@ -11,8 +11,8 @@ import psycopg2
 import pytest
 
 from flowctl.model.calls.commits import Finished
-from flowctl.state.backends.postgres_columns import MANY_CALLS
 from flowctl.state.db.drivers import Mode
+from flowctl.state.db.postgres_commit import MANY_CALLS
 from flowctl.state.store import Store, open_store
 from tests.canvases import done, launched, pipeline, step
 from tests.servers.postgres import PostgresServer
@@ -64,8 +64,8 @@ def state_of(store: Store) -> tuple[int, list[str], list[str]]:
 
 def test_new_calls_take_one_statement(store: Store, transactions: list[Mode]) -> None:
     batch: list[Finished] = [finished("c1", outgoing("o1")), finished("c2")]
-    assert store.traffic.commit(batch) == {"c1", "c2"}
-    assert store.traffic.commit([finished("c3")], sent=batch[0].outgoing) == {"c3"}
+    assert store.traffic.recorder.commit(batch).won == {"c1", "c2"}
+    assert store.traffic.recorder.commit([finished("c3")], sent=batch[0].outgoing).won == {"c3"}
     assert transactions == []
     assert state_of(store) == (2, ["c1", "c2", "c3"], [])
 
@@ -73,9 +73,9 @@ def test_new_calls_take_one_statement(store: Store, transactions: list[Mode]) ->
 def test_what_is_on_record_takes_the_way_of_many_statements(
     store: Store, transactions: list[Mode]
 ) -> None:
-    store.traffic.commit([finished("c1", worker="a")])
+    store.traffic.recorder.commit([finished("c1", worker="a")])
     later = [finished("c1", outgoing("o1"), worker="b"), finished("c2", outgoing("o2"))]
-    assert store.traffic.commit(later) == {"c2"}
+    assert store.traffic.recorder.commit(later).won == {"c2"}
     assert transactions == [Mode.HOT]
     assert state_of(store) == (2, ["c1", "c2"], ["o2"])
 
@@ -102,10 +102,10 @@ def test_rows_of_a_call_slow_down_only_its_own_commit(
         return [finished(f"{prefix}{number}") for number in range(count)]
 
     execute(url, DEPENDENTS[table])
-    assert len(store.traffic.commit(batch("a"))) == count
+    assert len(store.traffic.recorder.commit(batch("a")).won) == count
     assert transactions == []
-    assert "old" in store.traffic.commit([*batch("b"), finished("old")])
-    assert len(store.traffic.commit(batch("c"))) == count
+    assert "old" in store.traffic.recorder.commit([*batch("b"), finished("old")]).won
+    assert len(store.traffic.recorder.commit(batch("c")).won) == count
     assert transactions == [Mode.HOT]
     assert store.dump()[table] == []
 
@@ -113,14 +113,22 @@ def test_rows_of_a_call_slow_down_only_its_own_commit(
 def test_a_step_within_a_pipeline_takes_one_statement(
     store: Store, transactions: list[Mode]
 ) -> None:
-    (first,) = store.traffic.conclude([launched(pipeline(*[step()] * 4), 5)])["root"]
-    (second,) = store.traffic.conclude([done(first)], sent=[first])[first.message.id]
+    (first,) = store.traffic.recorder.commit([launched(pipeline(*[step()] * 4), 5)]).next_steps[
+        "root"
+    ]
+    (second,) = store.traffic.recorder.commit([done(first)], sent=[first]).next_steps[
+        first.message.id
+    ]
     transactions.clear()
-    (third,) = store.traffic.conclude([done(second)], sent=[second])[second.message.id]
+    (third,) = store.traffic.recorder.commit([done(second)], sent=[second]).next_steps[
+        second.message.id
+    ]
     assert transactions == []
     assert state_of(store)[2] == [third.message.id]
-    store.traffic.cancel_canvas("root")
-    assert store.traffic.conclude([done(third)], sent=[third]) == {third.message.id: ()}
+    store.traffic.cancels.cancel_canvas("root")
+    assert store.traffic.recorder.commit([done(third)], sent=[third]).next_steps == {
+        third.message.id: ()
+    }
     assert state_of(store)[2] == []
 
 
@@ -130,5 +138,5 @@ def test_an_upgrade_replaces_the_procedure(url: str) -> None:
         store.migrate()
         execute(url, DEPENDENTS["claim"])
         begun = recorded_transactions(store)
-        assert store.traffic.commit([finished("new")]) == {"new"}
+        assert store.traffic.recorder.commit([finished("new")]).won == {"new"}
     assert begun == []

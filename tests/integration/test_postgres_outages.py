@@ -89,16 +89,16 @@ def test_an_outage_is_told_in_time_and_ends_by_itself(
 ) -> None:
     # Long enough for a second try: the first may still hear how the server said goodbye.
     monkeypatch.setattr("flowctl.state.db.database.PATIENCE", 1.5)
-    store.traffic.commit([finished("c1")])
+    store.traffic.recorder.commit([finished("c1")])
     postgres_server.stop()
     try:
         with pytest.raises(StateUnavailable) as caught:
-            store.traffic.commit([finished("c2", outgoing("d"))])
+            store.traffic.recorder.commit([finished("c2", outgoing("d"))])
         assert re.fullmatch(r"postgresql://\S+: Connection refused", caught.value.message)
     finally:
         postgres_server.start()
-    assert store.traffic.commit([finished("c2", outgoing("d"))]) == {"c2"}
-    assert store.traffic.call("c1").id == "c1"
+    assert store.traffic.recorder.commit([finished("c2", outgoing("d"))]).won == {"c2"}
+    assert store.traffic.calls.get("c1").id == "c1"
 
 
 @pytest.mark.usefixtures("patient")
@@ -110,7 +110,9 @@ def test_many_threads_outlast_a_restart_on_one_connection(
     def work(number: int) -> None:
         for turn in range(40):
             try:
-                store.traffic.commit([finished(f"c{number}.{turn}", outgoing(f"d{number}.{turn}"))])
+                store.traffic.recorder.commit(
+                    [finished(f"c{number}.{turn}", outgoing(f"d{number}.{turn}"))]
+                )
             except StateUnavailable as error:
                 failures.append(error)
             if turn == 5:
@@ -125,7 +127,7 @@ def test_many_threads_outlast_a_restart_on_one_connection(
     for thread in threads:
         thread.join(LONG)
     assert failures == []
-    assert store.traffic.run_count("run").calls == 120
+    assert store.traffic.calls.run_count("run").calls == 120
     count = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'flowctl'"
     assert postgres_server.query(count) == "1"
 
@@ -249,7 +251,7 @@ def test_a_lost_answer_to_a_hot_commit_loses_no_win(
 
     monkeypatch.setattr(driver, "connect", deaf)
     store.close()
-    assert store.traffic.commit([finished("c1", outgoing("d1"))]) == {"c1"}
+    assert store.traffic.recorder.commit([finished("c1", outgoing("d1"))]).won == {"c1"}
     assert len(store.dump()["outbox"]) == 1
 
 
@@ -277,7 +279,7 @@ def test_every_unit_may_have_another_connection(
     """As behind a transaction pooler: nothing may rest on the session."""
     monkeypatch.setattr(store._database.driver, "is_usable", lambda connection: False)
     apply(store, shop())
-    store.traffic.commit([finished("c1", outgoing("d1"))])
+    store.traffic.recorder.commit([finished("c1", outgoing("d1"))])
     lease = store.scheduling.acquire("me", 600)
     assert lease is not None
     store.fleet.place([], term=lease.term)
@@ -298,7 +300,7 @@ def test_a_session_in_which_somebody_listened_fills_no_memory(store: Store) -> N
 
 def test_nothing_is_left_in_the_session(store: Store) -> None:
     apply(store, shop())
-    store.traffic.commit([finished("c1")])
+    store.traffic.recorder.commit([finished("c1")])
 
     def look() -> list[tuple[Any, ...]]:
         changed = (

@@ -201,7 +201,7 @@ def test_due_times_fire_once_through_failovers(control: Control, schedulers: Sch
     assert last is not None
     due = round((last - created).total_seconds() / 0.5)
     sent = {message.id: message for message in _messages(control)}
-    left = {each.message.id for each in control.store.traffic.unsent(_later(last), 10_000)}
+    left = {each.message.id for each in control.store.traffic.outbox.unsent(_later(last), 10_000)}
     assert len(sent.keys() | left) == due
 
 
@@ -218,7 +218,7 @@ def test_a_crash_in_each_window_costs_nothing(
     until(lambda: control.store.scheduling.last_fire(QUEUE) != last, "it fires on")
     until(lambda: control.store.fleet.deployments(), "it places")
     far = _later(control.store.flows.sockets()[0].updated_at)
-    until(lambda: not control.store.traffic.unsent(far, 10), "the outbox is swept")
+    until(lambda: not control.store.traffic.outbox.unsent(far, 10), "the outbox is swept")
     schedulers.end("s2", signal.SIGTERM)
     ids = [message.id for message in _messages(control)]
     assert len(ids) == len(set(ids))
@@ -235,7 +235,7 @@ def test_a_timer_survives_a_crash_while_it_fires(
     name = schedulers.start(FLOWCTL_FAILPOINT=point)
     assert schedulers.running.pop(name).wait(PATIENCE) == -signal.SIGKILL
     schedulers.start(FLOWCTL_SWEEP_AFTER="1")
-    until(lambda: not control.store.traffic.unsent_message("c1"), "the outbox is swept")
+    until(lambda: not control.store.traffic.outbox.unsent_message("c1"), "the outbox is swept")
     assert control.store.timers.find("c1") is None
     # A worker runs a flagged copy only if the call has not run.
     flags = [message.again for message in _messages(control)]

@@ -51,7 +51,7 @@ from flowctl.state.store import open_store
 from tests.stores import finished, outgoing
 store = open_store(sys.argv[1])
 for n in count():
-    won = store.traffic.commit([finished(f"{n}.{i}", outgoing(f"d{n}.{i}")) for i in range(8)])
+    won = store.traffic.recorder.commit([finished(f"{n}.{i}", outgoing(f"d{n}.{i}")) for i in range(8)]).won
     assert len(won) == 8
     print(n, flush=True)
 """
@@ -71,7 +71,7 @@ def test_what_a_killed_writer_was_told_is_there(store: Store, path: Path) -> Non
     assert len(calls) % 8 == 0
     assert {row["owner"] for row in dumped["outbox"]} == calls
     assert {row["call_id"] for row in dumped["result"]} == calls
-    store.traffic.commit([finished("after")])
+    store.traffic.recorder.commit([finished("after")])
 
 
 def test_another_writer_is_waited_for_and_then_told(
@@ -106,14 +106,14 @@ import os, sys
 from flowctl.state.store import open_store
 from tests.stores import finished
 store = open_store(sys.argv[1])
-store.traffic.commit([finished("before")])
+store.traffic.recorder.commit([finished("before")])
 child = os.fork()
 if child == 0:
-    store.traffic.commit([finished("child")])
+    store.traffic.recorder.commit([finished("child")])
     os._exit(0)
-store.traffic.commit([finished("parent")])
+store.traffic.recorder.commit([finished("parent")])
 assert os.waitpid(child, 0)[1] == 0
-assert store.traffic.run_count("run").calls == 3
+assert store.traffic.calls.run_count("run").calls == 3
 store.close()
 """
 

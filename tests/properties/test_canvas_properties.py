@@ -49,5 +49,5 @@ def test_any_tree_comes_to_what_plain_python_makes_of_it(
     ran = play(store, launched(tree, 7, root, run_id=run), seed=seed, most=most)
     assert value_of(store, root) == expected(tree, 7)
     assert max(Counter(ran).values(), default=1) == 1
-    assert {call.status for call in store.traffic.run(run)} <= TERMINAL
-    assert store.traffic.run_count(run).is_quiet(1)
+    assert {call.status for call in store.traffic.calls.run(run)} <= TERMINAL
+    assert store.traffic.calls.run_count(run).is_quiet(1)

@@ -60,7 +60,7 @@ class Traffic(RuleBasedStateMachine):
         wins = old is None or old[0] not in TERMINAL
         if old and found.status is CallStatus.RETRYING:
             wins = wins and found.attempt >= old[1]
-        won = self.store.traffic.commit([item], sent=sent)
+        won = self.store.traffic.recorder.commit([item], sent=sent).won
         assert won == ({found.id} if wins else set())
         for out in sent:
             self.outbox.pop(_key(out), None)
@@ -69,7 +69,7 @@ class Traffic(RuleBasedStateMachine):
             self.claims.pop(found.id, None)
             self.outbox |= {_key(out): out for out in item.outgoing}
             if found.status in TERMINAL:
-                assert self.store.traffic.commit([item]) == {found.id}
+                assert self.store.traffic.recorder.commit([item]).won == {found.id}
 
     @rule(id_=_IDS, worker=_WORKERS, attempt=_ATTEMPTS, status=_OUTCOMES, outputs=st.integers(0, 2))
     def end(self, id_: str, worker: str, attempt: int, status: CallStatus, outputs: int) -> None:
@@ -93,7 +93,7 @@ class Traffic(RuleBasedStateMachine):
         running = call(
             id_, status=CallStatus.RUNNING, worker=worker, attempt=attempt, finished_at=None
         )
-        self.store.traffic.begun([running])
+        self.store.traffic.recorder.begin([running])
         if id_ not in self.calls or self.calls[id_][0] not in TERMINAL:
             self.calls[id_] = (CallStatus.RUNNING, attempt, worker)
 
@@ -101,7 +101,7 @@ class Traffic(RuleBasedStateMachine):
     def confirm(self, data: st.DataObject) -> None:
         if self.outbox:
             key = data.draw(st.sampled_from(sorted(self.outbox)))
-            self.store.traffic.sent([self.outbox.pop(key)])
+            self.store.traffic.outbox.mark_sent([self.outbox.pop(key)])
 
     @rule(id_=_IDS, worker=_WORKERS, seconds=st.integers(1, 3))
     def hold(self, id_: str, worker: str, seconds: int) -> None:
@@ -109,28 +109,32 @@ class Traffic(RuleBasedStateMachine):
         claim = Claim(
             call_id=CallId(id_), queue="q", message=message(id_), worker=worker, expires_at=until
         )
-        self.store.traffic.claim([claim])
+        self.store.traffic.claims.claim([claim])
         self.claims[id_] = claim
 
     @rule(seconds=st.integers(1, 4))
     def give_back(self, seconds: int) -> None:
-        found = self.store.traffic.expired_claims(NOON + timedelta(seconds=seconds), 9)
-        for out in self.store.traffic.reissue(found):
+        found = self.store.traffic.claims.expired_claims(NOON + timedelta(seconds=seconds), 9)
+        for out in self.store.traffic.claims.reissue(found):
             self.outbox.setdefault(_key(out), out)
             del self.claims[out.message.id]
-        assert self.store.traffic.reissue(found) == []
+        assert self.store.traffic.claims.reissue(found) == []
 
     @invariant()
     def agrees(self) -> None:
         if not hasattr(self, "folder"):
             return
-        rows, total = self.store.traffic.calls(CallFilter())
+        rows, total = self.store.traffic.calls.page(CallFilter())
         assert {c.id: (c.status, c.attempt, c.worker) for c in rows} == self.calls
         assert total == len(self.calls)
-        assert {_key(out) for out in self.store.traffic.unsent(_LATER, 99)} == set(self.outbox)
-        assert {c.call_id for c in self.store.traffic.expired_claims(_LATER, 9)} == set(self.claims)
+        assert {_key(out) for out in self.store.traffic.outbox.unsent(_LATER, 99)} == set(
+            self.outbox
+        )
+        assert {c.call_id for c in self.store.traffic.claims.expired_claims(_LATER, 9)} == set(
+            self.claims
+        )
         ended = {id_ for id_, (status, *_) in self.calls.items() if status in TERMINAL}
-        known = self.store.traffic.finished(["a", "b", "c"])
+        known = self.store.traffic.recorder.known(["a", "b", "c"])
         assert {id_ for id_, each in known.items() if each.status in TERMINAL} == ended
 
 

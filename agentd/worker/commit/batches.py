@@ -1,28 +1,20 @@
-"""Work queued for the committer's thread, and the callbacks by which it reports."""
+"""Outcomes that are passed to the committer, and the callbacks by which it reports."""
 
 from __future__ import annotations
 
 import random
-from collections import deque
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from datetime import datetime
 
-from msgspec import Struct, field
+from msgspec import Struct
 
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.canvas_steps import reject, settle
 from agentd.worker.call.routing import CallEnd, skip
-from agentd.worker.commit.outputs import Batch
-from flowctl.model.calls.calls import Call, Event
-from flowctl.model.calls.commits import Claim, Finished
-from flowctl.model.calls.joining import Arrival
+from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.messages import Failure, Outgoing
-from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
-
-MAX_BATCH = 256
-"""Maximum outcomes in one commit."""
 
 
 class Commit(Struct):
@@ -52,39 +44,6 @@ def unrun_commits(
         *(Commit(item, skip(item.route, item.message, at)) for item in absent),
         *(Commit(item, reject(item.route, item.message, why, at)) for item, why in refused),
     ]
-
-
-class PendingWork(Struct):
-    """Work for the committer, added by other threads while they hold its condition."""
-
-    commits: deque[Commit] = field(default_factory=deque)
-    lookups: list[ActiveCall] = []
-    arrivals: list[tuple[ActiveCall, Arrival]] = []
-    starts: list[ActiveCall] = []
-    begun: list[Call] = []
-    claims: list[tuple[ActiveCall, Claim]] = []
-    emitted: list[Event] = []
-    running: list[CallId] = []
-    """Calls to lease, as their messages may also be delivered to another worker."""
-    returned: list[CallId] = []
-    """Calls that this worker returned before they started: their leases end."""
-    late: list[Batch] = []
-    """Published outputs whose calls were leased while they waited."""
-    sent: list[Outgoing] = []
-
-    def is_empty(self) -> bool:
-        """Return whether there is nothing but `sent`, which can wait for the next commit."""
-        return not self.commits and not self._is_urgent()
-
-    def is_lingering(self) -> bool:
-        """Return whether there are only outcomes, and less than a full batch."""
-        return 0 < len(self.commits) < MAX_BATCH and not self._is_urgent()
-
-    def _is_urgent(self) -> bool:
-        return bool(
-            self.lookups or self.arrivals or self.starts or self.begun or self.claims or self.emitted
-            or self.running or self.returned or self.late
-        )  # fmt: skip
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,23 +13,22 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.joins import complete
 from agentd.worker.commit.batches import (
-    MAX_BATCH,
     Commit,
     CommitterCallbacks,
-    PendingWork,
     unrun_commits,
 )
 from agentd.worker.commit.duplicates import Duplicates
 from agentd.worker.commit.outputs import Batch, Outputs
-from agentd.worker.commit.recording import is_winner, record
+from agentd.worker.commit.recording import record
 from agentd.worker.commit.replies import replies_from_record, replies_of
 from agentd.worker.commit.start_counts import crash_loop_failure, start_event
 from agentd.worker.commit.timers import TimerThread
+from agentd.worker.commit.work_queue import WorkQueue
 from agentd.worker.executors.pool import Pool
 from agentd.worker.intake.consumer import Consumer
 from flowctl.errors import Unavailable
@@ -45,8 +44,6 @@ T = TypeVar("T")
 
 _RETRY_DELAYS = (0.05, 5.0)
 """First and longest delay, in seconds, between attempts while state or broker are unavailable."""
-MARK_SENT_INTERVAL = 1.0
-"""Seconds for which published messages may stay in the outbox; after 5 s the scheduler resends them."""
 TIMERS_STOP = 1.0
 """Seconds that a stop waits for timers that are being published; the scheduler sends the rest."""
 
@@ -63,13 +60,20 @@ class Committer:
         self._duplicates = Duplicates(control, worker)
         self._outputs = Outputs(control, self._acknowledge, callbacks.trouble, callbacks.full)
         self._timers = TimerThread(control, consumer.queues)
-        self._pending = PendingWork()
-        self._changed = threading.Condition()
+        handlers = (
+            self._duplicates.release,
+            self._duplicates.lease,
+            self._look_up,
+            self._arrive,
+            self._start,
+            self._record_running,
+            self._claim,
+            self._add_events,
+            self._end_late,
+        )
+        self._queue = WorkQueue(control.clock, handlers)
         self._stopping = threading.Event()
         self._has_error = False
-        self._next_tick = 0.0
-        self._lingers_until = 0.0
-        self._marked = 0.0
         self._starting: ActiveCall | None = None
         self._thread = threading.Thread(target=self._run, name="keeper", daemon=True)
 
@@ -81,8 +85,7 @@ class Committer:
     def stop(self, timeout: float) -> None:
         """Commit all pending work, for at most `timeout` seconds."""
         self._stopping.set()
-        with self._changed:
-            self._changed.notify()
+        self._queue.close()
         deadline = self._control.clock.monotonic() + timeout
         self._thread.join(timeout)
         self._timers.stop(min(TIMERS_STOP, max(0.0, deadline - self._control.clock.monotonic())))
@@ -90,7 +93,7 @@ class Committer:
     @property
     def is_behind(self) -> bool:
         """Whether events emitted earlier are still waiting to be written."""
-        return bool(self._pending.emitted)
+        return self._queue.has_jobs(self._add_events)
 
     def commit(self, commits: Sequence[Commit], linger: float = 0.0) -> None:
         """Record these outcomes, send what follows from them, then acknowledge them.
@@ -98,47 +101,29 @@ class Committer:
         They may wait up to `linger` seconds for others; without it, all pending outcomes are
         committed at once.
         """
-        until = self._control.clock.monotonic() + linger if linger else 0.0
-        with self._changed:
-            is_sooner = not self._pending.commits or until < self._lingers_until
-            if is_sooner:
-                self._lingers_until = until
-            self._pending.commits.extend(commits)
-            # Else the thread wakes up in time
-            if is_sooner or len(self._pending.commits) >= MAX_BATCH:
-                self._changed.notify()
+        self._queue.add_outcomes(commits, linger)
 
     def wake(self) -> None:
         """Call `tick` now, because something changed."""
-        with self._changed:
-            self._next_tick = 0.0
-            self._changed.notify()
+        self._queue.wake()
 
     def look(self, items: Sequence[ActiveCall]) -> None:
         """Check whether these calls have ended, or run in another worker."""
-        with self._changed:
-            self._pending.lookups.extend(items)
-            self._changed.notify()
+        self._queue.add(self._look_up, items)
 
     def lease(self, items: Iterable[ActiveCall]) -> None:
         """Keep other workers from running these calls if their messages are redelivered."""
-        with self._changed:
-            self._pending.running.extend(item.message.id for item in items)
-            self._changed.notify()
+        self._queue.add(self._duplicates.lease, [item.message.id for item in items])
 
     def give_up(self, items: Sequence[ActiveCall]) -> None:
         """Let other workers run these calls, which were not started."""
-        with self._changed:
-            self._pending.returned.extend(item.message.id for item in items)
-            self._changed.notify()
+        self._queue.add(self._duplicates.release, [item.message.id for item in items])
         if steps := [step.repeated() for step in _outbox_entries(items)]:
             self._outputs.publish(Batch([], steps))
 
     def arrive(self, arrivals: Sequence[tuple[ActiveCall, Arrival]]) -> None:
         """Store these values of joins, and run the calls that they complete."""
-        with self._changed:
-            self._pending.arrivals.extend(arrivals)
-            self._changed.notify()
+        self._queue.add(self._arrive, arrivals)
 
     def may_run(self, item: ActiveCall, pool: Pool) -> bool:
         """Return whether a call may be given to an executor.
@@ -151,9 +136,7 @@ class Committer:
             and len(pool.working()) < len(pool.serving())
         ):
             self._starting = item
-            with self._changed:
-                self._pending.starts.append(item)
-                self._changed.notify()
+            self._queue.add(self._start, [item])
         return not item.suspect
 
     def begin(
@@ -163,39 +146,26 @@ class Committer:
         emitted: Sequence[Event] = (),
     ) -> None:
         """Record that these calls run and what they emitted, and hold the long ones by a lease."""
-        with self._changed:
-            self._pending.begun.extend(calls)
-            self._pending.claims.extend(claims)
-            self._pending.emitted.extend(emitted)
-            self._changed.notify()
+        self._queue.add(self._record_running, calls)
+        self._queue.add(self._claim, claims)
+        self._queue.add(self._add_events, emitted)
 
     def _run(self) -> None:
-        while not (self._stopping.is_set() and self._pending.is_empty()):
-            with self._changed:
-                if self._pending.is_empty():
-                    self._changed.wait(max(0.0, self._next_tick - self._control.clock.monotonic()))
-                self._linger()
-                pending = self._take()
-            self._process(pending)
+        while (work := self._queue.take()) is not None:
+            for handler, items in work.jobs:
+                self._retry(partial(handler, items))
+            if work.outcomes:
+                self._commit(work.outcomes, work.sent)
+            elif work.sent:
+                self._retry(partial(self._mark_sent, work.sent))
             self._tick()
-        self._retry(lambda: self._mark_sent(self._pending.sent))
         self._retry(self._duplicates.close)
-
-    def _linger(self) -> None:
-        """Wait for further outcomes as long as there is no other work."""
-        now = self._control.clock.monotonic
-        while (
-            self._pending.is_lingering()
-            and not self._stopping.is_set()
-            and (left := self._lingers_until - now()) > 0
-        ):
-            self._changed.wait(left)
 
     def _tick(self) -> None:
         """Run the periodic work; under load a round takes much less than a tick."""
-        if self._control.clock.monotonic() >= self._next_tick and not self._stopping.is_set():
+        if self._control.clock.monotonic() >= self._queue.tick_due and not self._stopping.is_set():
             # Set first: a wake-up from now on is for a change that this tick may have missed.
-            self._next_tick = self._control.clock.monotonic() + self._callbacks.pace()
+            self._queue.tick_due = self._control.clock.monotonic() + self._callbacks.pace()
             self._callbacks.tick()
             self._lease_late()
 
@@ -210,42 +180,12 @@ class Committer:
         for batch in late:
             batch.is_leased = True
 
-    def _take(self) -> PendingWork:
-        pending, self._pending = self._pending, PendingWork(sent=[])
-        while len(pending.commits) > MAX_BATCH:
-            self._pending.commits.appendleft(pending.commits.pop())
-        now = self._control.clock.monotonic()
-        if pending.commits or pending.is_empty() or now - self._marked > MARK_SENT_INTERVAL:
-            self._marked = now
-        else:  # a commit follows soon and includes them
-            self._pending.sent, pending.sent = pending.sent, []
-        return pending
-
-    def _process(self, pending: PendingWork) -> None:
-        steps: tuple[tuple[Sequence[Any], Callable[[Any], object]], ...] = (
-            (pending.returned, self._duplicates.release),
-            (pending.running, self._duplicates.lease),
-            (pending.lookups, self._look_up),
-            (pending.arrivals, self._arrive),
-            (pending.starts, self._start),
-            (pending.begun or pending.claims or pending.emitted, lambda _: self._begin(pending)),
-        )
-        for things, act in steps:
-            if things:
-                self._retry(partial(act, things))
-        if pending.commits:
-            self._commit(list(pending.commits), pending.sent)
-        elif pending.sent:
-            self._retry(lambda: self._mark_sent(pending.sent))
-        if pending.late:
-            self._retry(lambda: self._finish(pending.late))
-
     def _commit(self, commits: list[Commit], sent: list[Outgoing]) -> None:
         reach("worker.executed")
         sent = [*sent, *_outbox_entries(commit.item for commit in commits)]
         began = self._control.clock.monotonic()
-        winners = self._retry(lambda: record(self._control, commits, sent))
-        if winners is None:
+        committed = self._retry(lambda: record(self._control, commits, sent))
+        if committed is None:
             return
         took = began, self._control.clock.monotonic()
         reach("worker.committed")
@@ -256,12 +196,12 @@ class Committer:
         next_steps: list[Outgoing] = []
         for commit in commits:
             item, finished = commit.item, commit.finished
-            if not is_winner(finished, winners):
+            if finished.record and finished.call.id not in committed.won:
                 lost.append(item)
                 continue
             won.items.append(item)
             won.outgoing += finished.outgoing
-            next_steps += winners.get(finished.call.id, ())
+            next_steps += committed.next_steps.get(finished.call.id, ())
             if is_awaited := item.is_awaited:
                 outcomes += replies_of(item, finished, took)
             won.acks_later &= is_awaited and finished.record
@@ -269,7 +209,7 @@ class Committer:
         is_single = len(won.items) == len(next_steps) == 1 and not won.outgoing
         if not (is_single and self._callbacks.run_step(won.items[0], next_steps[0])):
             won.outgoing += next_steps
-        self._reply([*outcomes, *winners.answers])
+        self._reply([*outcomes, *committed.answers])
         self._outputs.publish(won)
         if lost:
             # Another worker recorded these first, or runs a later attempt: it sends the outputs.
@@ -302,7 +242,7 @@ class Committer:
         self._acknowledge(batch)
 
     def _arrive(self, arrivals: list[tuple[ActiveCall, Arrival]]) -> None:
-        arrived = self._control.store.traffic.arrive([arrival for _, arrival in arrivals])
+        arrived = self._control.store.traffic.joins.arrive([arrival for _, arrival in arrivals])
         stored, ready = [], []
         for item, arrival in arrivals:
             slots = arrived[arrival.call.id]
@@ -339,42 +279,42 @@ class Committer:
             item.suspect = False
         self._callbacks.run([])
 
-    def _begin(self, pending: PendingWork) -> None:
-        self._control.store.traffic.begun(pending.begun)
-        self._duplicates.lease(call.id for call in pending.begun)
-        if pending.claims:
-            self._control.store.traffic.claim([claim for _, claim in pending.claims])
-            reach("worker.claimed")
-            self._mark_sent(_outbox_entries(item for item, _ in pending.claims))
-            self._ack([item for item, _ in pending.claims])
-        if pending.emitted:
-            self._control.store.events.add(pending.emitted)
+    def _record_running(self, calls: list[Call]) -> None:
+        self._control.store.traffic.recorder.begin(calls)
+        self._duplicates.lease(call.id for call in calls)
+
+    def _claim(self, claims: list[tuple[ActiveCall, Claim]]) -> None:
+        self._control.store.traffic.claims.claim([claim for _, claim in claims])
+        reach("worker.claimed")
+        self._mark_sent(_outbox_entries(item for item, _ in claims))
+        self._ack([item for item, _ in claims])
+
+    def _add_events(self, events: list[Event]) -> None:
+        self._control.store.events.add(events)
 
     def _acknowledge(self, batch: Batch) -> None:
         if batch.outgoing:
             reach("worker.published")
         self._ack(batch.items, later=batch.acks_later)
         reach("worker.acked")
-        with self._changed:
-            if batch.is_leased:
-                self._pending.late.append(batch)
-                self._changed.notify()
-            else:
-                self._pending.sent.extend(batch.outgoing)
+        if batch.is_leased:
+            self._queue.add(self._end_late, [batch])
+        elif batch.outgoing:
+            self._queue.add_sent(batch.outgoing)
         self._callbacks.release(batch.items)
 
     def _ack(self, items: list[ActiveCall], *, later: bool = False) -> None:
         if tags := [tag for item in items for tag in item.take_tags()]:
             (self._consumer.ack_later if later else self._consumer.ack)(tags)
 
-    def _finish(self, batches: Sequence[Batch]) -> None:
+    def _end_late(self, batches: Sequence[Batch]) -> None:
         """End leases, after the outbox entries that they protected from the scheduler are gone."""
         self._mark_sent([message for batch in batches for message in batch.outgoing])
         self._duplicates.release(item.message.id for batch in batches for item in batch.items)
 
     def _mark_sent(self, sent: list[Outgoing]) -> None:
         if sent:
-            self._control.store.traffic.sent(sent)
+            self._control.store.traffic.outbox.mark_sent(sent)
 
     def _reply(self, outcomes: list[tuple[Message, Answer]]) -> None:
         if outcomes:

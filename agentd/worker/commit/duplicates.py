@@ -65,7 +65,7 @@ class Duplicates:
     def _unfinished(self, items: Sequence[ActiveCall], verdict: Verdict) -> list[ActiveCall]:
         if not items:
             return []
-        found = self._control.store.traffic.finished([item.message.id for item in items])
+        found = self._control.store.traffic.recorder.known([item.message.id for item in items])
         left = []
         for item in items:
             known = found.get(item.message.id)
@@ -83,20 +83,20 @@ class Duplicates:
         wanted = list(ids)
         if not wanted:
             return set()
-        mine = self._control.store.traffic.lease_calls(self._worker, wanted, LEASE)
+        mine = self._control.store.traffic.leases.lease_calls(self._worker, wanted, LEASE)
         self._leased |= mine
         return mine
 
     def release(self, ids: Iterable[CallId]) -> None:
         """End the leases of these calls."""
         if gone := self._leased.intersection(ids):
-            self._control.store.traffic.release_calls(self._worker, sorted(gone))
+            self._control.store.traffic.leases.release_calls(self._worker, sorted(gone))
             self._leased -= gone
 
     def close(self) -> None:
         """End all leases."""
         if self._leased:
-            self._control.store.traffic.release_calls(self._worker)
+            self._control.store.traffic.leases.release_calls(self._worker)
 
     def postponed(self, items: Iterable[ActiveCall]) -> list[Outgoing]:
         """Return delayed copies of deliveries whose calls run elsewhere."""

@@ -8,8 +8,7 @@ import msgspec
 
 from agentd.worker.commit.batches import Commit
 from flowctl.errors import FlowError, Unavailable
-from flowctl.model.calls.canvas import Follow
-from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.commits import Committed, Finished
 from flowctl.model.calls.messages import Failure, Outgoing
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
@@ -17,30 +16,25 @@ from flowctl.services.control import Control
 log = logging.getLogger(__name__)
 
 
-def record(control: Control, commits: list[Commit], sent: list[Outgoing]) -> Follow:
-    """Return the calls recorded now, each with the messages that its canvas sends."""
-    finished = [commit.finished for commit in commits]
-    traffic = control.store.traffic
+def record(control: Control, commits: list[Commit], sent: list[Outgoing]) -> Committed:
+    """Commit outcomes, one by one if the database refuses them together."""
+    recorder = control.store.traffic.recorder
     try:
-        if any(outcome.pointer or outcome.launch for outcome in finished):
-            return traffic.conclude(finished, sent=sent)
-        return Follow(dict.fromkeys(traffic.commit(finished, sent=sent), ()))
+        return recorder.commit([commit.finished for commit in commits], sent=sent)
     except Unavailable:
         raise
     except FlowError as error:
-        if len(commits) > 1:
-            records = [record(control, [commit], sent) for commit in commits]
-            return Follow(
-                {call_id: more for one in records for call_id, more in one.items()},
-                [answer for one in records for answer in one.answers],
-            )
-        log.error("call %s cannot be recorded: %s", finished[0].call.id, error)
-        return traffic.conclude([_unrecordable(finished[0], error)])
-
-
-def is_winner(finished: Finished, winners: Follow) -> bool:
-    """Return whether this outcome is the one on record; without a record every outcome counts."""
-    return not finished.record or finished.call.id in winners
+        if len(commits) == 1:
+            finished = commits[0].finished
+            log.error("call %s cannot be recorded: %s", finished.call.id, error)
+            return recorder.commit([_unrecordable(finished, error)])
+    total = Committed(set())
+    for commit in commits:
+        single = record(control, [commit], sent)
+        total.won |= single.won
+        total.next_steps |= single.next_steps
+        total.answers += single.answers
+    return total
 
 
 def _unrecordable(finished: Finished, error: FlowError) -> Finished:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from datetime import datetime
+from enum import Enum, auto
+from typing import Annotated
 
 from msgspec import Struct
 
@@ -12,22 +14,34 @@ from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
 
 
-class Call(Struct, frozen=True):
-    """The record of one execution of a socket."""
+class Trait(Enum):
+    """A property of a field of `Call`."""
 
-    id: CallId
-    run_id: RunId
-    parent: str
+    FROM_MESSAGE = auto()
+    """Its value is the attribute of the same name of the message."""
+    FREE_TEXT = auto()
+    """Characters that a database cannot store are replaced."""
+
+
+class Call(Struct, frozen=True):
+    """The record of one execution of a socket.
+
+    Each field is a column of the table `call`; a new one needs a default and a migration.
+    """
+
+    id: Annotated[CallId, Trait.FROM_MESSAGE]
+    run_id: Annotated[RunId, Trait.FROM_MESSAGE]
+    parent: Annotated[str, Trait.FROM_MESSAGE]
     network: str
     socket: str
     """`processor.socket`."""
-    plug: str
-    argument: str
+    plug: Annotated[str, Trait.FROM_MESSAGE]
+    argument: Annotated[str, Trait.FROM_MESSAGE]
     status: CallStatus
-    attempt: int
+    attempt: Annotated[int, Trait.FROM_MESSAGE]
     worker: str
     agent: str
-    sent_at: datetime | None
+    sent_at: Annotated[datetime | None, Trait.FROM_MESSAGE]
     received_at: datetime | None
     started_at: datetime | None
     finished_at: datetime | None
@@ -36,11 +50,11 @@ class Call(Struct, frozen=True):
     outputs: int
     """Number of messages that it sent."""
     failure: Failure | None = None
-    output: str = ""
+    output: Annotated[str, Trait.FREE_TEXT] = ""
     """Output of the function, truncated; empty in listings."""
     size: int = 0
     """Size of the result in bytes."""
-    replays: str = ""
+    replays: Annotated[str, Trait.FROM_MESSAGE] = ""
     """The call that this one repeated."""
 
     @property

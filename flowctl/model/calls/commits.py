@@ -6,7 +6,7 @@ from datetime import datetime
 
 from msgspec import Struct
 
-from flowctl.model.calls.calls import Call, Event
+from flowctl.model.calls.calls import Answer, Call, Event
 from flowctl.model.calls.canvas import Launch
 from flowctl.model.calls.inputs import StoredInput
 from flowctl.model.calls.messages import Message, Outgoing
@@ -34,6 +34,17 @@ class Finished(Struct, kw_only=True):
     """The canvas that starts with this call."""
     record: bool = True
     """False if `track` excludes this call: only its outbox is stored."""
+
+
+class Committed(Struct):
+    """What a commit has recorded, and what is to be sent beside the outputs of its calls."""
+
+    won: set[CallId]
+    """The calls whose outcome on record is the one in this commit."""
+    next_steps: dict[CallId, tuple[Outgoing, ...]] = {}
+    """The messages that canvases send, by the call that causes them; they are in the outbox."""
+    answers: list[tuple[Message, Answer]] = []
+    """Replies to senders that wait for a canvas."""
 
 
 class Claim(Struct, frozen=True, kw_only=True):

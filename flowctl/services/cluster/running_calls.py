@@ -56,7 +56,7 @@ def _of_workers(control: Control, workers: Sequence[Worker]) -> str:
 def _running(control: Control, network: str = "") -> list[Call]:
     running = (CallStatus.RUNNING,)
     wanted = CallFilter(network=network, status=running, ascending=True, limit=_MOST_READ, most=1)
-    return control.store.traffic.calls(wanted)[0]
+    return control.store.traffic.calls.page(wanted)[0]
 
 
 def _text(calls: Sequence[Call], workers: Sequence[Worker]) -> str:

@@ -77,7 +77,7 @@ def work(control: Control, changes: Changes) -> tuple[AffectedWork, ...]:
         AffectedWork(
             processor=name,
             action=action,
-            calls=control.store.traffic.call_count(
+            calls=control.store.traffic.calls.count(
                 CallFilter(network=changes.network, processor=name, status=(CallStatus.RUNNING,))
             ),
             messages=waiting.get(name, 0),

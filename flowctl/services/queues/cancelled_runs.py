@@ -69,7 +69,7 @@ def cancelled_ids(control: Control, network: str, messages: Sequence[Message]) -
     """Return the IDs of the messages that workers of a network would drop."""
     keys = {message.id: _keys(message) for message in messages}
     every = sorted(set().union(*keys.values()))
-    found = control.store.traffic.are_dropped(every, network=network) if every else set()
+    found = control.store.traffic.cancels.are_dropped(every, network=network) if every else set()
     return {message_id for message_id, some in keys.items() if found & some}
 
 

@@ -75,7 +75,7 @@ def move(
         return _move(control, source, target, ids, limit)
     # First, since workers of earlier releases drop the messages of calls that have ended.
     pages = [peek(control, source, limit=limit)] if limit else browse(control, source)
-    control.store.traffic.restore(ids or [message.id for page in pages for message in page])
+    control.store.traffic.retries.restore(ids or [message.id for page in pages for message in page])
     try:
         return _move(control, source, target, ids, limit)
     except (NotFound, PublishFailed):

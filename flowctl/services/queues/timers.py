@@ -95,10 +95,10 @@ class CancelledTimers:
             self._position, self._revision, self._recheck_at = 0, None, now + RECHECK
         if revision == self._revision:
             return 0
-        position, keys = store.traffic.dropped(self._position)
+        position, keys = store.traffic.cancels.dropped(self._position)
         count = 0
         if keys and store.timers.seconds_left() is not None:
-            late, older = store.traffic.unconfirmed(position)
+            late, older = store.traffic.confirmations.unconfirmed(position)
             if late or older:
                 return 0  # such a worker would run the call, and even before its time
             count = store.timers.expedite(keys)

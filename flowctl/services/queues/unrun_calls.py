@@ -86,7 +86,7 @@ def _end(
                 for message, origin, reason in found
             ]
             try:
-                outgoing, answers = control.store.traffic.end_unrun(calls)
+                outgoing, answers = control.store.traffic.unrun_calls.end_unrun(calls)
             except (
                 StateDenied
             ) as error:  # an account with more rights at the broker than its role has
@@ -128,7 +128,7 @@ def _publish(control: Control, outgoing: Sequence[Outgoing]) -> None:
         outgoing = [sent for sent in outgoing if sent.message.id not in error.reasons]
     except BrokerUnavailable:
         return
-    control.store.traffic.sent(outgoing)
+    control.store.traffic.outbox.mark_sent(outgoing)
 
 
 class _Destinations:
@@ -138,7 +138,7 @@ class _Destinations:
         flows, self._network = control.store.flows, network
         self._sockets = {socket.name: socket for socket in flows.sockets(network)}
         self._plugs = flows.plugs(network)
-        self._links = control.store.traffic.plugs_from(network)
+        self._links = control.store.traffic.unrun_calls.plugs_from(network)
         self._tracks = {
             processor.name: processor.spec.track for processor in flows.processors(network)
         }

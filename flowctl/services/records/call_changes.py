@@ -27,7 +27,7 @@ def delete(control: Control, wanted: CallFilter) -> int:
     objects = (f"call/{wanted.text}",) if wanted.text else ()
     command = "flowctl delete calls"
     number = change_log.note(control, "remove", command, objects, "", network=wanted.network)
-    count = control.store.traffic.delete_calls(wanted)
+    count = control.store.traffic.calls.delete(wanted)
     control.store.journal.settle(number, f"{plural(count, 'recorded call')} deleted")
     return count
 
@@ -35,7 +35,9 @@ def delete(control: Control, wanted: CallFilter) -> int:
 def check_locks_of(control: Control, wanted: CallFilter) -> None:
     """Refuse a change of the calls that match a filter if another person locked the processor of one."""
     if control.store.journal.locks():  # of all networks: records keep former names
-        check_locks(control, control.store.traffic.representatives(wanted, renames.times(control)))
+        check_locks(
+            control, control.store.traffic.calls.representatives(wanted, renames.times(control))
+        )
 
 
 def check_locks(control: Control, calls: Sequence[Call]) -> None:

@@ -28,10 +28,10 @@ _LATE = timedelta(minutes=1)
 def pages(control: Control, wanted: CallFilter) -> Iterator[list[Call]]:
     """Yield all calls that a filter matches, in its order; `limit` and `offset` are ignored."""
     wanted = replace(wanted, limit=ROWS)
-    found, place = control.store.traffic.calls_after(wanted)
+    found, place = control.store.traffic.calls.page_after(wanted)
     yield found
     while place is not None:
-        found, place = control.store.traffic.calls_after(wanted, place)
+        found, place = control.store.traffic.calls.page_after(wanted, place)
         yield found
 
 
@@ -42,7 +42,7 @@ def small_results(control: Control, found: Sequence[Call]) -> dict[str, Result]:
     """
     ids = [call.id for call in found if call.size <= SMALL]
     with suppress(StateDenied):
-        kept = control.store.traffic.small_results(ids, SMALL) if ids else []
+        kept = control.store.traffic.calls.small_results(ids, SMALL) if ids else []
         return {result.call_id: result for result in kept}
     return {}
 
@@ -55,7 +55,7 @@ def runs(control: Control, network: str = "", *, far: int = 0) -> Iterator[RunRo
     seen = 0
     for found in pages(control, CallFilter(network=network)):
         unknown = {call.run_id for call in found} - to_come.keys()
-        totals = {run.id: run for run in control.store.traffic.run_totals(list(unknown))}
+        totals = {run.id: run for run in control.store.traffic.calls.run_totals(list(unknown))}
         for call in found:
             if call.run_id not in to_come:
                 if call.run_id not in totals:  # its calls were deleted meanwhile

@@ -184,9 +184,9 @@ def _remove_calls(
 ) -> int:
     traffic = control.store.traffic
     if with_cancellations:
-        traffic.forget_dropped(min(before, control.clock.now() - LONGEST_QUEUED))
+        traffic.cancels.forget_dropped(min(before, control.clock.now() - LONGEST_QUEUED))
     total, gone = 0, BATCH
     while gone == BATCH and control.clock.monotonic() < deadline:
-        gone = traffic.expire(before, BATCH, network, with_cancellations=with_cancellations)
+        gone = traffic.calls.expire(before, BATCH, network, with_cancellations=with_cancellations)
         total += gone
     return total

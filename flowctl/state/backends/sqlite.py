@@ -90,7 +90,6 @@ class SqliteDriver(Driver):
         "sequence": "INTEGER PRIMARY KEY AUTOINCREMENT",
         "settled": "",
         "order": "id",
-        "fresh": "",
         "postgres": "--",
     }
     parameter = "?"

@@ -48,7 +48,7 @@ Place = tuple[Any, int]
 class Calls(Repository):
     """Recorded calls."""
 
-    def call(self, id_or_prefix: str) -> Call:
+    def get(self, id_or_prefix: str) -> Call:
         """Return one call with its printed output, if this account may read that.
 
         Raises:
@@ -79,7 +79,7 @@ class Calls(Repository):
         return Call(**dict(zip(names, found[0], strict=True)))
 
     @snapshot
-    def calls(self, filter: CallFilter) -> tuple[list[Call], int]:  # noqa: A002
+    def page(self, filter: CallFilter) -> tuple[list[Call], int]:  # noqa: A002
         """Return a page of calls, without printed output, and their total number.
 
         If `most` limits the count, a result of `most` + 1 means that there are more.
@@ -91,7 +91,7 @@ class Calls(Repository):
         return [_call(row) for row in page], self._counted(where, filter.most)
 
     @reading
-    def calls_after(
+    def page_after(
         self,
         filter: CallFilter,  # noqa: A002
         place: Place | None = None,
@@ -118,8 +118,8 @@ class Calls(Repository):
         return int(self.database.rows(some.select_from(fn.COUNT(SQL("*"))))[0][0])
 
     @reading
-    def call_count(self, filter: CallFilter) -> int:  # noqa: A002
-        """Return how many calls there are of which `calls` returns a page."""
+    def count(self, filter: CallFilter) -> int:  # noqa: A002
+        """Return how many calls there are of which `page` returns a page."""
         return count(self.database, CallRow, *_conditions(filter))
 
     @reading
@@ -317,7 +317,7 @@ class Calls(Repository):
             for row in self.database.rows(query)
         ]
 
-    def delete_calls(self, filter: CallFilter) -> int:  # noqa: A002
+    def delete(self, filter: CallFilter) -> int:  # noqa: A002
         """Delete the calls that match a filter, and return their number.
 
         Open calls are kept, unless the filter selects their status. `limit` and `offset` are ignored.

@@ -1,306 +1,253 @@
-"""The hot path: records outcomes of many calls in one transaction; the first writer of a call wins."""
+"""The commit: records outcomes of many calls in one transaction; the first writer of a call wins.
+
+`write_commit` is the only code that decides what a commit writes. On Postgres it first runs against
+`DeferredWrites`, and again in a transaction if it needs more than one statement can do.
+"""
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from functools import partial
 from operator import itemgetter
-from typing import Any
 
 from peewee import SQL
 
-from flowctl.clock import SystemClock
 from flowctl.model.calls.call_events import BATCH, Attempt, packed
 from flowctl.model.calls.calls import Call, Event
-from flowctl.model.calls.commits import Finished
-from flowctl.model.calls.messages import Failure, Outgoing
+from flowctl.model.calls.canvas import Canvas
+from flowctl.model.calls.commits import Committed, Finished, Known
+from flowctl.model.calls.messages import Outgoing
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.state.calls.outbox import forget, keys, posted, put
+from flowctl.state.calls.call_rows import (
+    COLUMNS,
+    OUTCOME,
+    OUTCOME_WITHOUT_INPUT,
+    WITH_INPUT,
+    call_row,
+    times_of,
+    write_calls,
+)
+from flowctl.state.calls.canvas import Canvases
+from flowctl.state.calls.outbox import forget, put, unsent_by_owner
 from flowctl.state.db.bulk_sql import Row, delete_keys, insert_new, non_empty, upsert
-from flowctl.state.db.database import (
-    Database,
-    Repository,
-    idempotent_writing,
-    representable,
-    single_statement,
-)
-from flowctl.state.db.drivers import Rows
-from flowctl.state.db.fields import clean, encode, micros, perhaps_micros
-from flowctl.state.db.rows import event_rows, select, write_events
-from flowctl.state.db.traffic_tables import CALL_IS_UNRUN, IS_UNRUN, CallRow
+from flowctl.state.db.database import Database, Repository, idempotent_writing, reading
+from flowctl.state.db.deferred_writes import DeferredWrites
+from flowctl.state.db.fields import encode
+from flowctl.state.db.rows import select, write_events
+from flowctl.state.db.traffic_tables import DEPENDENT_TABLES, IS_UNRUN, CallRow
 
-COLUMNS = (
-    "id",
-    "run_id",
-    "parent",
-    "network",
-    "processor",
-    "socket",
-    "plug",
-    "argument",
-    "status",
-    "attempt",
-    "worker",
-    "agent",
-    "at",
-    "sent_at",
-    "received_at",
-    "started_at",
-    "finished_at",
-    "duration",
-    "outputs",
-    "failure",
-    "error",
-    "output",
-    "size",
-    "replays",
-)
-_WITH_INPUT = (*COLUMNS, "input", "input_type")
-_origin = itemgetter(*map(COLUMNS.index, ("network", "processor", "worker", "agent")))
-_times = itemgetter(*map(COLUMNS.index, ("received_at", "started_at", "finished_at")))
-_STATUS = COLUMNS.index("status")
-_NO_ROWS = Rows((), ())
-_KEPT = {"id", "at"}
-_OPEN = ", ".join(f"'{status}'" for status in CallStatus if status not in TERMINAL)
-
-
-def _open_calls_take(names: Sequence[str]) -> str:
-    taken = ", ".join(f"{name} = excluded.{name}" for name in names if name not in _KEPT)
-    return f"ON CONFLICT (id) DO UPDATE SET {taken} WHERE (call.status IN ({_OPEN}) OR {CALL_IS_UNRUN})"
-
-
-BEGINNING = _open_calls_take(COLUMNS)
-_ATTEMPT = "(excluded.status <> 'retrying' OR excluded.attempt >= call.attempt)"
-_UNRECORDED = f"{BEGINNING} AND {_ATTEMPT}"
-OUTCOME = f"{_open_calls_take(_WITH_INPUT)} AND {_ATTEMPT}"
-"""An outcome replaces the record of an open call; a late retry does not replace a later attempt."""
-
-FRESH_ATTEMPTS = 3
-FRESH_RETRY_DELAY = 1.0
-"""Seconds without single-statement commits after `FRESH_ATTEMPTS` in a row have failed."""
 MAX_ONE_STATEMENT = 1000
-"""Maximum messages of a single-statement commit."""
+"""Maximum messages of a commit in one statement."""
+
+_origin = itemgetter(*map(COLUMNS.index, ("network", "processor", "worker", "agent")))
+_STATUS = COLUMNS.index("status")
+_KNOWN = sorted(TERMINAL | {CallStatus.RETRYING, CallStatus.RUNNING})
 
 
-class CommitRepository(Repository):
-    """Writes by workers."""
+class Recorder(Repository):
+    """Records the starts and outcomes of calls."""
 
     def __init__(self, database: Database) -> None:
         super().__init__(database)
-        self._clock = SystemClock()
-        self._fresh_from = 0.0
-        """When a single-statement commit may be tried again."""
-        self._fresh_failures = 0
+        self._canvas_cache: dict[CallId, Canvas] = {}
+        self._single_statement = None
+        if database.driver.has_procedures:
+            from flowctl.state.db.postgres_commit import SingleStatement
 
-    def commit(self, batch: Sequence[Finished], *, sent: Sequence[Outgoing] = ()) -> set[CallId]:
-        """Record outcomes with their results, events and messages; return the calls that won.
+            self._single_statement = SingleStatement(database)
 
-        A call with an outcome keeps it, and nothing of the later one is written. Repeating a batch
-        is safe.
+    def commit(self, batch: Sequence[Finished], *, sent: Sequence[Outgoing] = ()) -> Committed:
+        """Record outcomes with their results, events and messages, and advance their canvases.
+
+        A call with an outcome keeps it, and nothing of the later one is written. Repeating a batch is safe.
+        The messages `sent` are deleted from the outbox.
         """
-        won = self._commit_fresh(batch, sent) if self._tries_fresh() else None
-        return won or self._commit_any(batch, sent)
-
-    def _tries_fresh(self) -> bool:
-        """Return whether a single-statement commit is worth an attempt."""
-        return self.database.driver.has_procedures and self._clock.monotonic() >= self._fresh_from
-
-    @single_statement
-    def _commit_fresh(
-        self,
-        batch: Sequence[Finished],
-        sent: Sequence[Outgoing],
-        canvas: str = "",
-        steps: Sequence[tuple[CallId, Outgoing]] = (),
-    ) -> set[CallId]:
-        """Record calls without any earlier record; return none if there is one.
-
-        With a `canvas`, it must be running without a failure, and its next `steps` go into the outbox.
-        """
-        items = {outcome.call.id: outcome for outcome in batch if outcome.record}
-        outgoing = [(outcome.call.id, out) for outcome in batch for out in outcome.outgoing]
-        outgoing += steps
-        if len(items) < len(batch) or len(outgoing) + len(sent) > MAX_ONE_STATEMENT:
-            return set()
-        if any(message.delay for _, message in outgoing):
-            return set()  # the procedure writes no timers
-        ordered = [items[id_] for id_ in sorted(items)]
-        rows = [self._row(outcome) for outcome in ordered]
-        groups = (
-            Rows(_WITH_INPUT, rows),
-            _results(ordered),
-            event_rows(self._told(ordered, rows)),
-            posted(self.database, outgoing) if outgoing else _NO_ROWS,
-            keys(sent) if sent else _NO_ROWS,
-        )
-        with representable():
-            is_new = self.database.driver.record_fresh(self.database.cursor(), groups, canvas)
-        self._fresh_failures = 0 if is_new else self._fresh_failures + 1
-        if self._fresh_failures >= FRESH_ATTEMPTS:  # the next would probably fail, too
-            self._fresh_from = self._clock.monotonic() + FRESH_RETRY_DELAY
-        return set(items) if is_new else set()
+        if self._single_statement and _may_be_one_statement(batch, sent):
+            write = partial(write_commit, batch=batch, sent=sent, cache=self._canvas_cache)
+            if committed := self._single_statement.attempt(write):
+                return committed
+        return self._commit_in_transaction(batch, sent)
 
     @idempotent_writing
-    def _commit_any(self, batch: Sequence[Finished], sent: Sequence[Outgoing]) -> set[CallId]:
-        return self._commit(batch, sent)[1]
-
-    def _commit(
+    def _commit_in_transaction(
         self, batch: Sequence[Finished], sent: Sequence[Outgoing]
-    ) -> tuple[list[Finished], set[CallId]]:
-        """Do as `commit` does; return the newly recorded calls, and the calls that won."""
-        if sent:
-            forget(self.database, sent)
-        recorded = {outcome.call.id: outcome for outcome in reversed(batch) if outcome.record}
-        rows = {id_: self._row(recorded[id_]) for id_ in sorted(recorded)}
-        # If this batch is repeated, its timers may have fired meanwhile.
-        delaying = [id_ for id_, outcome in recorded.items() if _has_delay(outcome)]
-        timed = self._written_before(recorded, delaying)
-        won = upsert(self.database, "call", _WITH_INPUT, list(rows.values()), OUTCOME)
-        mine = won | self._written_before(recorded, recorded.keys() - won)
-        kept = [
-            outcome
-            for outcome in batch
-            if recorded.get(outcome.call.id) is outcome and outcome.call.id in mine
-        ]
-        insert_new(self.database, "result", *_results(kept))
-        told = [outcome for outcome in kept if outcome.call.id in won]
-        write_events(self.database, self._told(told, [rows[e.call.id] for e in told]))
-        loose = [outcome for outcome in batch if not outcome.record]
-        outgoing = [
-            (outcome.call.id, message)
-            for outcome in (*kept, *loose)
-            for message in outcome.outgoing
-            if not (message.delay and outcome.call.id in timed)
-        ]
-        if outgoing:
-            put(self.database, outgoing)
-        self._release(kept, loose)
-        return told, {CallId(id_) for id_ in mine}
+    ) -> Committed:
+        return write_commit(self.database, batch, sent, self._canvas_cache)
 
     @idempotent_writing
-    def begun(self, calls: Sequence[Call]) -> None:
+    def begin(self, calls: Sequence[Call]) -> None:
         """Record running calls; a call with an outcome keeps it."""
-        known = {call.id: call for call in calls}
-        shown = self._running(list(known))
-        rows = {id_: call_row(self.database, known[id_]) for id_ in sorted(known)}
-        written = upsert(self.database, "call", COLUMNS, list(rows.values()), BEGINNING)
-        fresh = [known[CallId(id_)] for id_ in sorted(written)]
-        items = [Finished(call=call) for call in fresh if (call.id, call.attempt) not in shown]
-        write_events(self.database, self._told(items, [rows[item.call.id] for item in items]))
+        by_id = {call.id: call for call in calls}
+        # Their worker died, and they run again: the start of these attempts has an event.
+        is_running = [CallRow.id.in_(list(by_id)), CallRow.status == CallStatus.RUNNING]
+        resumed = set(select(self.database, [CallRow.id, CallRow.attempt], *is_running))
+        written = [by_id[CallId(id_)] for id_ in sorted(write_calls(self.database, by_id.values()))]
+        starts = [Finished(call=call) for call in written if (call.id, call.attempt) not in resumed]
+        rows = {start.call.id: call_row(self.database, start.call) for start in starts}
+        write_events(self.database, _events(self.database, starts, rows))
 
-    def _running(self, ids: Sequence[str]) -> set[tuple[str, int]]:
-        """Return the attempts recorded as running: their worker died, and they run again."""
-        running = [CallRow.id.in_(list(ids)), CallRow.status == CallStatus.RUNNING]
-        return set(select(self.database, [CallRow.id, CallRow.attempt], *running))
-
-    def _told(self, items: Sequence[Finished], rows: Sequence[Row]) -> list[Event]:
-        """Return all events that follow from outcomes, given the rows of their calls.
-
-        One event reports all calls of the commit: one per call would halve the throughput.
-        """
-        lives: defaultdict[tuple[str, str, str, str], list[Attempt]] = defaultdict(list)
-        for item, row in zip(items, rows, strict=True):
-            if item.call.started_at is not None:
-                lives[_origin(row)].append(_attempt(item, row))
-        now = self.database.clock.now()
-        batches = [
-            Event(
-                id=0, at=now, kind=BATCH, object=processor, action="", network=network,
-                note=encode(packed(worker, agent, attempts)),
-            )
-            for (network, processor, worker, agent), attempts in lives.items()
-        ]  # fmt: skip
-        return batches + [event for item in items for event in item.events]
-
-    def _row(self, item: Finished) -> Row:
-        return call_row(self.database, item.call) + (item.given.text, item.given.type)  # noqa: RUF005
-
-    def _written_before(self, items: dict[CallId, Finished], lost: Iterable[str]) -> set[str]:
-        """Return the calls recorded earlier by this very batch, if its answer was lost."""
-        ids = sorted(lost)
-        if not ids:
-            return set()
-        fields = (CallRow.id, CallRow.worker, CallRow.finished_at, CallRow.status)
-        rows = select(self.database, fields, CallRow.id.in_(ids))
+    @reading
+    def known(self, ids: Sequence[str]) -> dict[CallId, Known]:
+        """Return the records of those calls that run, have ended or will be retried."""
+        where = [CallRow.id.in_(list(ids)), CallRow.status.in_(_KNOWN), SQL(f"NOT {IS_UNRUN}")]
+        rows = select(self.database, (CallRow.id, CallRow.status, CallRow.attempt), *where)
+        unsent = unsent_by_owner(self.database, [row[0] for row in rows])
         return {
-            id_
-            for id_, worker, finished_at, status in rows
-            if _trace(items[id_].call) == (worker, finished_at, status) and finished_at is not None
+            id_: Known(status=status, attempt=attempt, outgoing=tuple(unsent.get(id_, ())))
+            for id_, status, attempt in rows
         }
 
-    def _release(self, kept: Sequence[Finished], loose: Sequence[Finished]) -> None:
-        """Delete claims, and join values that a call has used.
 
-        Values of a failed or purged call are kept with its record, since its message may return.
-        """
-        if tables := non_empty(self.database, ("claim", "cancel", "firing")):
-            calls = [outcome.call for outcome in (*kept, *loose)]
-            ended = [call for call in calls if call.status in TERMINAL]
-            failed = {
-                e.call.id for e in kept if e.call.status is CallStatus.FAILED or not e.call.worker
-            }
-            ids = {"claim": [call.id for call in calls], "cancel": [call.id for call in ended]}
-            ids["firing"] = [call.id for call in ended if call.id not in failed]
-            for table in tables:
-                delete_keys(self.database, table, "call_id", ids[table])
-        self._close_unrecorded([outcome.call for outcome in loose])
-
-    def _close_unrecorded(self, calls: Sequence[Call]) -> None:
-        """Close the rows of joins and long calls, which exist even for unrecorded calls."""
-        if not calls:
-            return
-        is_open = CallRow.status.not_in(sorted(TERMINAL)) | SQL(IS_UNRUN)
-        mine = CallRow.id.in_([call.id for call in calls])
-        known = {id_ for (id_,) in select(self.database, [CallRow.id], mine, is_open)}
-        rows = {call.id: call_row(self.database, call) for call in calls if call.id in known}
-        upsert(self.database, "call", COLUMNS, [rows[id_] for id_ in sorted(rows)], _UNRECORDED)
+def _may_be_one_statement(batch: Sequence[Finished], sent: Sequence[Outgoing]) -> bool:
+    """Return whether an attempt is worth its time; the result of the commit does not depend on it."""
+    messages = len(sent)
+    for outcome in batch:
+        if not outcome.record or (outcome.pointer and len(batch) > 1):
+            return False
+        messages += len(outcome.outgoing)
+    return messages <= MAX_ONE_STATEMENT
 
 
-def _has_delay(outcome: Finished) -> bool:
-    return bool(outcome.outgoing) and any(message.delay for message in outcome.outgoing)
+def write_commit(
+    database: Database,
+    batch: Sequence[Finished],
+    sent: Sequence[Outgoing] = (),
+    cache: dict[CallId, Canvas] | None = None,
+) -> Committed:
+    """Write a commit in the present transaction; see `Recorder.commit`."""
+    if sent:
+        forget(database, sent)
+    if not any(outcome.pointer or outcome.launch for outcome in batch):
+        return Committed(_write_outcomes(database, batch)[1])
+    canvases = Canvases(database, cache)
+    accepted, repeated = canvases.create(batch)
+    new, won = _write_outcomes(database, accepted)
+    return canvases.advance(batch, new, won | repeated)
 
 
-def _results(items: Iterable[Finished]) -> Rows:
-    rows = [(e.call.id, e.content_type, e.result) for e in items if e.result is not None]
-    return Rows(("call_id", "content_type", "body"), rows)
+def _write_outcomes(
+    database: Database, batch: Sequence[Finished]
+) -> tuple[list[Finished], set[CallId]]:
+    """Return the outcomes that are recorded now, and the calls that won now or in a repeated commit."""
+    tracked = {outcome.call.id: outcome for outcome in reversed(batch) if outcome.record}
+    untracked = [outcome for outcome in batch if not outcome.record]
+    rows = {
+        id_: call_row(database, outcome.call, outcome.given.text, outcome.given.type)
+        for id_, outcome in sorted(tracked.items())
+    }
+    # If this batch is repeated, its timers may have fired meanwhile.
+    delaying = [id_ for id_, outcome in tracked.items() if outcome.outgoing and _delays(outcome)]
+    with_timers = _recorded_earlier(database, tracked, delaying)
+    written = upsert(database, "call", WITH_INPUT, list(rows.values()), OUTCOME)
+    won = _recorded_earlier(database, tracked, tracked.keys() - written) | written
+    winners = [outcome for id_, outcome in reversed(tracked.items()) if id_ in won]
+    new = [outcome for outcome in winners if outcome.call.id in written]
+    _write_results(database, winners)
+    write_events(database, _events(database, new, rows))
+    outgoing = [
+        (outcome.call.id, message)
+        for outcome in (*winners, *untracked)
+        for message in outcome.outgoing
+        if not (message.delay and outcome.call.id in with_timers)
+    ]
+    if outgoing:
+        put(database, outgoing)
+    _delete_dependents(database, winners, untracked)
+    if untracked:
+        _close_untracked(database, {outcome.call.id: outcome.call for outcome in untracked})
+    return new, {outcome.call.id for outcome in winners}
 
 
-def call_row(database: Database, call: Call) -> Row:
-    """Return the columns of a call, in the order of `COLUMNS`."""
-    received, started = perhaps_micros(call.received_at), perhaps_micros(call.started_at)
-    finished = perhaps_micros(call.finished_at)
-    return (
-        call.id,
-        call.run_id,
-        call.parent,
-        call.network,
-        call.socket.partition(".")[0],
-        call.socket,
-        call.plug,
-        call.argument,
-        str(call.status),
-        call.attempt,
-        call.worker,
-        call.agent,
-        received or started or finished or micros(database.clock.now()),
-        perhaps_micros(call.sent_at),
-        received,
-        started,
-        finished,
-        call.duration,
-        call.outputs,
-        encode(call.failure) if call.failure else None,
-        _headline(call.failure) if call.failure else "",
-        clean(call.output) if call.output else "",
-        call.size,
-        call.replays,
-    )
+def _delays(outcome: Finished) -> bool:
+    return any(message.delay for message in outcome.outgoing)
 
 
-def _attempt(item: Finished, row: Row) -> Attempt:
+def _recorded_earlier(
+    database: Database, outcomes: Mapping[CallId, Finished], ids: Collection[str]
+) -> set[str]:
+    """Return those of the calls that this very batch has recorded, if its answer was lost."""
+    if not ids:
+        return set()
+    fields = (CallRow.id, CallRow.worker, CallRow.finished_at, CallRow.status)
+    has_ended = CallRow.finished_at.is_null(False)
+    found = set()
+    for id_, *record in select(database, fields, CallRow.id.in_(sorted(ids)), has_ended):
+        call = outcomes[id_].call
+        if record == [call.worker, call.finished_at, call.status]:
+            found.add(id_)
+    return found
+
+
+def _write_results(database: Database, outcomes: Sequence[Finished]) -> None:
+    rows = [
+        (outcome.call.id, outcome.content_type, outcome.result)
+        for outcome in outcomes
+        if outcome.result is not None
+    ]
+    insert_new(database, "result", ("call_id", "content_type", "body"), rows)
+
+
+def _delete_dependents(
+    database: Database, winners: Sequence[Finished], untracked: Sequence[Finished]
+) -> None:
+    """Delete claims, and join values that a call has used.
+
+    Values of a failed or purged call are kept with its record, since its message may return.
+    """
+    if isinstance(database, DeferredWrites):
+        return  # the statement checks that these calls have no rows in `DEPENDENT_TABLES`
+    if tables := non_empty(database, DEPENDENT_TABLES):
+        calls = [outcome.call for outcome in (*winners, *untracked)]
+        ended = [call.id for call in calls if call.status in TERMINAL]
+        may_return = {
+            outcome.call.id
+            for outcome in winners
+            if outcome.call.status is CallStatus.FAILED or not outcome.call.worker
+        }
+        ids = {
+            "claim": [call.id for call in calls],
+            "cancel": ended,
+            "firing": [id_ for id_ in ended if id_ not in may_return],
+        }
+        for table in tables:
+            delete_keys(database, table, "call_id", ids[table])
+
+
+def _close_untracked(database: Database, calls: Mapping[CallId, Call]) -> None:
+    """Close the records of joins and long calls, which exist even if `track` excludes the calls."""
+    is_open = CallRow.status.not_in(sorted(TERMINAL)) | SQL(IS_UNRUN)
+    rows = select(database, [CallRow.id], CallRow.id.in_(list(calls)), is_open)
+    write_calls(database, [calls[id_] for (id_,) in rows], OUTCOME_WITHOUT_INPUT)
+
+
+def _events(
+    database: Database, outcomes: Sequence[Finished], rows: Mapping[CallId, Row]
+) -> list[Event]:
+    """Return all events that follow from outcomes, given the rows of their calls.
+
+    One event reports all calls of the commit: one per call would halve the throughput.
+    """
+    attempts: defaultdict[tuple[str, str, str, str], list[Attempt]] = defaultdict(list)
+    for outcome in outcomes:
+        if outcome.call.started_at is not None:
+            row = rows[outcome.call.id]
+            attempts[_origin(row)].append(_attempt(outcome, row))
+    now = database.clock.now()
+    batches = [
+        Event(
+            id=0, at=now, kind=BATCH, object=processor, action="", network=network,
+            note=encode(packed(worker, agent, group)),
+        )
+        for (network, processor, worker, agent), group in attempts.items()
+    ]  # fmt: skip
+    return batches + [event for outcome in outcomes for event in outcome.events]
+
+
+def _attempt(outcome: Finished, row: Row) -> Attempt:
     """Return the report of a call that has started; its row has the times as microseconds."""
-    call, (received, started, finished) = item.call, _times(row)
+    call, (received, started, finished) = outcome.call, times_of(row)
     return Attempt(
         call.id,
         call.run_id,
@@ -317,14 +264,6 @@ def _attempt(item: Finished, row: Row) -> Attempt:
         call.outputs,
         call.size,
         f"{call.failure.type}: {call.failure.message}"[:500] if call.failure else "",
-        item.is_told,
-        item.traceparent,
+        outcome.is_told,
+        outcome.traceparent,
     )
-
-
-def _headline(failure: Failure) -> str:
-    return clean(f"{failure.type}: {failure.message}")[:500]
-
-
-def _trace(call: Call) -> tuple[Any, ...]:
-    return call.worker, call.finished_at, call.status

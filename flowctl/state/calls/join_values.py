@@ -14,8 +14,8 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.joining import Arrival, Slot
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.state.calls.commit import BEGINNING, COLUMNS, call_row
-from flowctl.state.db.bulk_sql import chunks, delete_keys, look_up, upsert
+from flowctl.state.calls.call_rows import write_calls
+from flowctl.state.db.bulk_sql import chunks, delete_keys, look_up
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import insert_many, select
@@ -103,7 +103,7 @@ def write(
         _waiting_record(arrival.call, fired[id_], id_ in used, now)
         for id_, arrival in fresh.items()
     ]
-    upsert(database, "call", COLUMNS, [call_row(database, call) for call in calls], BEGINNING)
+    write_calls(database, calls)
     close(database, sorted(used - fresh.keys() - set(moved)))
 
 

@@ -1,8 +1,4 @@
-"""The outbox: messages that were committed and are not yet confirmed by the broker.
-
-It also contains claims: long calls that were acknowledged and return through the outbox if their
-worker dies.
-"""
+"""The outbox: messages that were committed and are not yet confirmed by the broker."""
 
 from __future__ import annotations
 
@@ -10,56 +6,28 @@ from collections.abc import Collection, Sequence
 from datetime import datetime, timedelta
 
 from msgspec import structs
-from peewee import SQL
 
 from flowctl.model.calls.canvas import read_pointer
-from flowctl.model.calls.commits import Claim, Known
 from flowctl.model.calls.messages import Outgoing, Timer
 from flowctl.model.ids import CallId
 from flowctl.model.networks.naming import is_trash
-from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.calls.call_leases import leased
 from flowctl.state.db.bulk_sql import delete_rows, insert_new
-from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, writing
+from flowctl.state.db.database import Database, Repository, idempotent_writing, reading
 from flowctl.state.db.drivers import Rows
 from flowctl.state.db.fields import encode, micros
-from flowctl.state.db.rows import delete, load, select, server_time, update
-from flowctl.state.db.traffic_tables import IS_UNRUN, CallRow, ClaimRow, OutboxRow
+from flowctl.state.db.rows import select, server_time
+from flowctl.state.db.traffic_tables import OutboxRow
 
 _COLUMNS = ("message_id", "attempt", "owner", "queue", "created_at", "outgoing")
 _MESSAGE = (OutboxRow.queue, OutboxRow.outgoing)
 KEY = ("message_id", "attempt", "queue")
 """The key of a message, in the outbox and among the timers."""
 _TIMER_COLUMNS = (*KEY, "due_at", "place", "in_trash", "run_id", "canvas", "message")
-_TOLD = sorted(TERMINAL | {CallStatus.RETRYING, CallStatus.RUNNING})
 
 
 class Outbox(Repository):
-    """Unsent messages and claims."""
-
-    @reading
-    def finished(self, ids: Sequence[str]) -> dict[CallId, Known]:
-        """Return the records of those calls that run, ended or will be retried."""
-        fields = (CallRow.id, CallRow.status, CallRow.attempt)
-        where = [CallRow.id.in_(list(ids)), CallRow.status.in_(_TOLD), SQL(f"NOT {IS_UNRUN}")]
-        rows = select(self.database, fields, *where)
-        done = {id_: (status, attempt) for id_, status, attempt in rows}
-        unsent = self._unsent_of(list(done)) if done else {}
-        return {
-            CallId(id_): Known(
-                status=CallStatus(status), attempt=attempt, outgoing=tuple(unsent.get(id_, ()))
-            )
-            for id_, (status, attempt) in done.items()
-        }
-
-    def _unsent_of(self, owners: Sequence[str]) -> dict[str, list[Outgoing]]:
-        fields, order = (OutboxRow.owner, *_MESSAGE), (OutboxRow.created_at,)
-        found: dict[str, list[Outgoing]] = {}
-        for owner, queue, outgoing in select(
-            self.database, fields, OutboxRow.owner.in_(owners), order=order
-        ):
-            found.setdefault(owner, []).append(_message(queue, outgoing))
-        return found
+    """Unsent messages."""
 
     @reading
     def unsent_message(self, message_id: str) -> Outgoing | None:
@@ -94,50 +62,20 @@ class Outbox(Repository):
         return [_message(queue, outgoing) for queue, outgoing in rows]
 
     @idempotent_writing
-    def sent(self, messages: Sequence[Outgoing]) -> None:
+    def mark_sent(self, messages: Sequence[Outgoing]) -> None:
         """Delete messages that the broker has confirmed."""
         forget(self.database, messages)
 
-    @idempotent_writing
-    def claim(self, claims: Sequence[Claim]) -> None:
-        """Claim long calls; an existing claim of the same call is replaced."""
-        for claim in sorted(claims, key=lambda claim: claim.call_id):
-            row = ClaimRow.insert(**structs.asdict(claim))
-            taken = [ClaimRow.queue, ClaimRow.message, ClaimRow.worker, ClaimRow.expires_at]
-            self.database.change(
-                row.on_conflict(conflict_target=[ClaimRow.call_id], preserve=taken)
-            )
 
-    @idempotent_writing
-    def renew_claims(self, worker: str, until: datetime) -> int:
-        """Extend all claims of a worker."""
-        return update(self.database, ClaimRow, [ClaimRow.worker == worker], expires_at=until)
-
-    @idempotent_writing
-    def orphan_claims(self, worker: str, now: datetime) -> int:
-        """Mark all claims of a dead worker as expired and without owner."""
-        mine = [ClaimRow.worker == worker]
-        return update(self.database, ClaimRow, mine, worker="", expires_at=now)
-
-    @reading
-    def expired_claims(self, now: datetime, limit: int) -> list[Claim]:
-        """Return claims that their workers did not renew."""
-        is_over, order = ClaimRow.expires_at < now, (ClaimRow.expires_at,)
-        return load(self.database, Claim, ClaimRow, is_over, order=order, limit=limit)
-
-    @writing
-    def reissue(self, claims: Sequence[Claim]) -> list[Outgoing]:
-        """Convert expired claims to messages of the outbox, once each, and return those."""
-        back = []
-        for claim in claims:
-            same = [ClaimRow.call_id == claim.call_id, ClaimRow.expires_at == claim.expires_at]
-            if delete(self.database, ClaimRow, *same):
-                message = structs.replace(
-                    claim.message, attempt=claim.message.attempt + 1, again=True
-                )
-                back.append(Outgoing(queue=claim.queue, message=message))
-        put(self.database, [(outgoing.message.id, outgoing) for outgoing in back])
-        return back
+def unsent_by_owner(database: Database, owners: Sequence[str]) -> dict[CallId, list[Outgoing]]:
+    """Return the unconfirmed messages that these calls send, oldest first."""
+    found: dict[CallId, list[Outgoing]] = {}
+    if owners:
+        fields, order = (OutboxRow.owner, *_MESSAGE), (OutboxRow.created_at,)
+        rows = select(database, fields, OutboxRow.owner.in_(owners), order=order)
+        for owner, queue, outgoing in rows:
+            found.setdefault(owner, []).append(_message(queue, outgoing))
+    return found
 
 
 def _message(queue: str, outgoing: Outgoing) -> Outgoing:
@@ -192,6 +130,4 @@ def posted(database: Database, messages: Sequence[tuple[str, Outgoing]]) -> Rows
 
 def keys(messages: Sequence[Outgoing]) -> Rows:
     """Return the keys of messages in the outbox."""
-    return Rows(
-        KEY, [(message.message.id, message.message.attempt, message.queue) for message in messages]
-    )
+    return Rows(KEY, [(sent.message.id, sent.message.attempt, sent.queue) for sent in messages])

@@ -12,12 +12,12 @@ from flowctl.model.calls.calls import Event
 from flowctl.model.states import CallStatus
 from flowctl.state.calls.canvas import Canvases
 from flowctl.state.db.bulk_sql import chunks
-from flowctl.state.db.database import reading, writing
+from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.rows import select, update, write_events
 from flowctl.state.db.traffic_tables import IS_UNRUN, CallRow
 
 
-class RetriedCalls(Canvases):
+class RetriedCalls(Repository):
     """Reopens failed calls."""
 
     def reopen(self, ids: Sequence[str]) -> int:
@@ -65,5 +65,5 @@ class RetriedCalls(Canvases):
             self.database, CallRow, failed,
             status=CallStatus.QUEUED, finished_at=None, failure=None, error="", **values,
         )  # fmt: skip
-        self._reopen_canvases(ids)
+        Canvases(self.database).reopen(ids)
         return count

@@ -18,11 +18,11 @@ from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Plug
 from flowctl.planning.unrun_calls import UnrunCall, outcome
 from flowctl.state.calls.call_leases import leased
-from flowctl.state.calls.canvas import Canvases
+from flowctl.state.calls.commit import write_commit
 from flowctl.state.calls.joins import Joins
 from flowctl.state.calls.outbox import put
 from flowctl.state.db.bulk_sql import look_up
-from flowctl.state.db.database import reading, writing
+from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.rows import load, select
 from flowctl.state.db.traffic_tables import CallRow
 from flowctl.state.networks import network_links
@@ -39,7 +39,7 @@ class Consequences(NamedTuple):
     answers: list[tuple[Message, Answer]]
 
 
-class UnrunCalls(Canvases, Joins):
+class UnrunCalls(Repository):
     """Ends of calls that no worker records."""
 
     @reading
@@ -58,14 +58,14 @@ class UnrunCalls(Canvases, Joins):
         batch = [finished for finished, _ in outcomes]
         # Only the reason changes: what follows from the end was sent with the earlier one.
         renewed = [_alone(outcome(by_id[id_], now, has_joined=False)[0]) for id_ in earlier]
-        follow = self._conclude([*batch, *renewed], ())
+        committed = write_commit(self.database, [*batch, *renewed])
         outgoing = [
             sent
             for finished in batch
-            for sent in (*finished.outgoing, *follow.get(finished.call.id, ()))
+            for sent in (*finished.outgoing, *committed.next_steps.get(finished.call.id, ()))
         ]
         arrivals = [arrival for _, arrival in outcomes if arrival]
-        inputs = self.arrive(arrivals) if arrivals else {}
+        inputs = Joins(self.database).arrive(arrivals) if arrivals else {}
         # A worker runs a complete gather when it receives the last value.
         last = [
             Outgoing(
@@ -77,7 +77,7 @@ class UnrunCalls(Canvases, Joins):
         ]
         put(self.database, [(sent.message.parent, sent) for sent in last])
         answers = [(by_id[finished.call.id].message, _answer(finished)) for finished in batch]
-        return Consequences([*outgoing, *last], [*answers, *follow.answers])
+        return Consequences([*outgoing, *last], [*answers, *committed.answers])
 
     def _sort(self, calls: dict[CallId, UnrunCall]) -> tuple[list[CallId], list[CallId]]:
         """Return the calls that end now, and those that were cancelled without a worker for another reason."""

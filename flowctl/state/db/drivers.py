@@ -9,8 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from enum import Enum
+from functools import lru_cache
+from itertools import starmap
 from typing import Any, NamedTuple, Protocol
 
+import msgspec
 from msgspec import Struct
 
 from flowctl.errors import FlowError, Refused
@@ -53,6 +56,22 @@ class Rows(NamedTuple):
     rows: Sequence[tuple[Any, ...]]
 
 
+def json_rows(columns: Sequence[str], rows: Sequence[Any]) -> str:
+    """Return rows as one JSON text for Postgres: quoting each value takes psycopg2 four times as long."""
+    if bytes in map(type, rows[0]):
+        rows = [
+            [f"\\x{value.hex()}" if type(value) is bytes else value for value in row]
+            for row in rows
+        ]
+    return msgspec.json.encode(list(starmap(_row_of(tuple(columns)), rows))).decode()
+
+
+@lru_cache
+def _row_of(columns: tuple[str, ...]) -> type[Struct]:
+    """Return the type used to encode rows to JSON; it is much faster than a dictionary."""
+    return msgspec.defstruct("Row", [(name, Any) for name in columns], gc=False)
+
+
 class Channel(Protocol):
     """A source of notifications; readable when there is one."""
 
@@ -85,7 +104,7 @@ class Driver(Protocol):
     words: dict[str, str]
     """For migrations: the types of columns, and `postgres`, which begins a line that SQLite ignores."""
     has_procedures: bool = False
-    """Whether `record_fresh` is supported."""
+    """Whether the server has stored procedures."""
     has_accounts: bool = False
     """Whether the server authenticates users and enforces their rights."""
     parameter: str
@@ -183,15 +202,6 @@ class Driver(Protocol):
     ) -> list[str]:
         """Insert rows under a conflict rule and return the ids of those that were written."""
         ...
-
-    def record_fresh(self, cursor: Any, groups: Sequence[Rows], canvas: str) -> bool:
-        """Record a commit in a separate transaction, if all of it is new; else do nothing.
-
-        `groups` are calls, results, events, new messages and sent ones. False if something is already
-        recorded, a table that requires further queries is not empty, or the given `canvas` has ended,
-        has failed or is locked.
-        """
-        return False
 
     def delete(self, cursor: Any, table: str, columns: Sequence[str], keys: Sequence[Any]) -> None:
         """Delete the rows whose columns, an index of the table, are one of the keys."""

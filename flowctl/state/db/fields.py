@@ -19,14 +19,6 @@ _EXACT = 2**32 * 1_000_000
 """Microseconds (until the year 2106) up to which a float of seconds is exact to the microsecond."""
 
 
-def perhaps_micros(moment: datetime | None) -> int | None:
-    """Return an optional time as microseconds since 1970 (used by the hot path)."""
-    if moment is None:
-        return None
-    quick = round(moment.timestamp() * 1e6)
-    return quick if -_EXACT < quick < _EXACT else (moment - EPOCH) // _MICROSECOND
-
-
 def micros(moment: datetime) -> int:
     """Return an aware time as microseconds since 1970."""
     quick = round(moment.timestamp() * 1e6)

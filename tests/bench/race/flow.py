@@ -252,7 +252,7 @@ class FlowSystem:
         """Wait until every call that ran is on record and nothing is left to be sent."""
         unfinished = (CallStatus.RUNNING, CallStatus.RECEIVED)
         running = CallFilter(network=NETWORK, status=unfinished, limit=1)
-        until(lambda: self.control.store.traffic.calls(running)[1] == 0, "calls are on record")
+        until(lambda: self.control.store.traffic.calls.page(running)[1] == 0, "calls are on record")
 
     def _is_up(self) -> bool:
         return all(

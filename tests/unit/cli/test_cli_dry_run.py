@@ -72,7 +72,7 @@ def flowctl(tmp_path: Path) -> Command:
         calls.send(control, socket, [calls.json_payload("1"), calls.json_payload("2")])
         queues.purge(control, "shop.parse.do")
         calls.send(control, socket, [calls.json_payload("3")])
-        control.store.traffic.commit([stores.finished("a" * 32)])
+        control.store.traffic.recorder.commit([stores.finished("a" * 32)])
         processors.scale(control, "parse", "5")
         processors.scale(control, "parse", "6")
         library.add(control, "parser", ["parse"])

@@ -44,7 +44,7 @@ def home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Command, Co
 def record(control: Control, letter: str, count: int, **fields: object) -> None:
     names = [f"{letter}{number:04}" for number in range(count)]
     batch = [finished(name, result=b"20", size=2, run_id=RunId(name), **fields) for name in names]
-    control.store.traffic.commit(batch)
+    control.store.traffic.recorder.commit(batch)
 
 
 def test_calls_that_arrive_meanwhile_change_nothing(home: tuple[Command, Control]) -> None:

@@ -56,7 +56,7 @@ def run(flow: Flow) -> list[str]:
             f"{message.id}-last", network="kiosk", socket="vat-sum.add", run_id=run_id,
             parent=message.id, result=b"%d" % (value + 100),
         )  # fmt: skip
-        control.store.traffic.commit([first, last])
+        control.store.traffic.recorder.commit([first, last])
         found.append(message.id)
     return found
 

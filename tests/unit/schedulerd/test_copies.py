@@ -58,7 +58,7 @@ def test_only_changes_of_these_networks_compare_the_copies(
         return list(compared)
 
     assert compares() == ["bazaar", "shop"]
-    control.store.traffic.cancel_run("some")
+    control.store.traffic.cancels.cancel_run("some")
     flows.request("other", "parse", Desired.STOPPED)
     assert compares() == []
     flows.request("shop", "pay", Desired.STOPPED)

@@ -44,7 +44,7 @@ def test_a_due_time_fires_once_with_its_payload(control, clock, declare, cron):
     (message,) = control.broker.peek(QUEUE)
     assert message.body == b'{"a": 1}'
     assert message.run_id == message.id
-    assert control.store.traffic.unsent(clock.now() + timedelta(days=1), 10) == []
+    assert control.store.traffic.outbox.unsent(clock.now() + timedelta(days=1), 10) == []
 
 
 @pytest.mark.usefixtures("queue")
@@ -180,7 +180,7 @@ def test_a_fire_whose_queue_is_missing_stays_in_the_outbox(control, clock, decla
     cron.fire(clock.now())
     clock.pass_(10)
     assert cron.fire(clock.now()) == 1
-    assert len(control.store.traffic.unsent(clock.now() + timedelta(days=1), 10)) == 1
+    assert len(control.store.traffic.outbox.unsent(clock.now() + timedelta(days=1), 10)) == 1
 
 
 def test_a_broker_that_is_away_costs_no_fire(control, clock, declare, cron):
@@ -191,9 +191,9 @@ def test_a_broker_that_is_away_costs_no_fire(control, clock, declare, cron):
     control.door._opener = _nobody
     with pytest.raises(BrokerUnavailable):
         cron.fire(clock.now())
-    assert len(control.store.traffic.unsent(clock.now() + timedelta(days=1), 10)) == 1
+    assert len(control.store.traffic.outbox.unsent(clock.now() + timedelta(days=1), 10)) == 1
     assert cron.fire(clock.now()) == 1
-    assert len(control.store.traffic.unsent(clock.now() + timedelta(days=1), 10)) == 1
+    assert len(control.store.traffic.outbox.unsent(clock.now() + timedelta(days=1), 10)) == 1
 
 
 def _nobody():

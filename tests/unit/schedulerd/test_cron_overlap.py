@@ -56,10 +56,10 @@ class Floor:
     def record(self, call_id, run_id, status=CallStatus.FINISHED, **fields):
         if status in (CallStatus.RUNNING, CallStatus.WAITING):
             call = stores.call(call_id, run_id=run_id, status=status, finished_at=None, **fields)
-            self.control.store.traffic.begun([call])
+            self.control.store.traffic.recorder.begin([call])
         else:
             outcome = stores.finished(call_id, run_id=run_id, status=status)
-            self.control.store.traffic.commit([outcome])
+            self.control.store.traffic.recorder.commit([outcome])
 
     def dues(self):
         return [message.due for message in self.take()]
@@ -96,7 +96,9 @@ def test_skip_omits_due_times_while_a_run_is_queued_runs_or_is_retried(floor, st
         floor.notes()
     )
     floor.control.broker.purge(QUEUE)
-    floor.control.store.traffic.commit([stores.finished(first.id, run_id=first.id, attempt=2)])
+    floor.control.store.traffic.recorder.commit(
+        [stores.finished(first.id, run_id=first.id, attempt=2)]
+    )
     assert [floor.after(5), floor.after(5)] == [0, 1]
     assert floor.dues() == ["2026-03-10T12:00:40+00:00"]
 

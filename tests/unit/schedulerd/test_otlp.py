@@ -115,7 +115,7 @@ def ended(id_: str, traceparent: str = "", **fields: Any) -> Finished:
 def test_a_run_is_a_trace_with_a_span_for_each_call(
     control: Control, collector: Collector, deliver: Callable[[], str]
 ) -> None:
-    control.store.traffic.commit(
+    control.store.traffic.recorder.commit(
         [
             ended(ROOT, duration=0.5),
             ended(CHILD, parent=ROOT, socket="store.save", status=CallStatus.FAILED),
@@ -141,7 +141,7 @@ def test_a_run_continues_the_trace_of_its_sender(
     control: Control, collector: Collector, deliver: Callable[[], str]
 ) -> None:
     sampled, unsampled = (f"00-{TRACE}-{CALLER}-{flags}" for flags in ("01", "00"))
-    control.store.traffic.commit(
+    control.store.traffic.recorder.commit(
         [
             ended(ROOT, sampled),
             ended(CHILD, sampled, parent=ROOT, socket="store.save"),
@@ -165,13 +165,13 @@ def test_an_outage_of_the_collector_delays_spans_and_a_rejection_is_logged(
     clock: Any,
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    control.store.traffic.commit([ended(ROOT)])
+    control.store.traffic.recorder.commit([ended(ROOT)])
     collector.refusals = [503]
     assert "the collector answers 503" in deliver()
     clock.pass_(10)
     assert deliver() == ""
     assert collector.spans().keys() == {"parse.rows"}
-    control.store.traffic.commit([ended(CHILD, socket="store.save")])
+    control.store.traffic.recorder.commit([ended(CHILD, socket="store.save")])
     collector.refusals = [400]
     assert deliver() == ""
     assert "the collector rejected 1 spans with status 400" in caplog.text
@@ -180,7 +180,7 @@ def test_an_outage_of_the_collector_delays_spans_and_a_rejection_is_logged(
 def test_an_error_names_its_cause_without_the_address(
     control: Control, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    control.store.traffic.commit([ended(ROOT)])
+    control.store.traffic.recorder.commit([ended(ROOT)])
     found, _ = stream.read(control, Mark(), EventFilter(channels=("task",)))
     documents = [document for _, document in found]
     with socket.socket() as closed:

@@ -43,7 +43,7 @@ def forget(control, clock, term):
 def left(control, clock):
     return [
         each.message.id
-        for each in control.store.traffic.unsent(clock.now() + timedelta(days=1), 99)
+        for each in control.store.traffic.outbox.unsent(clock.now() + timedelta(days=1), 99)
     ]
 
 
@@ -122,20 +122,20 @@ def test_claims_that_nobody_prolongs_are_issued_again(control, clock):
         worker="w",
         expires_at=clock.now() + timedelta(seconds=60),
     )
-    traffic.claim([claim])
+    traffic.claims.claim([claim])
     claims = LeasedCalls(control)
     assert claims.reissue(clock.now()) == 0
     clock.pass_(61)
     assert claims.reissue(clock.now()) == 0
     clock.pass_(SETTLE)
     assert claims.reissue(clock.now()) == 1
-    (again,) = traffic.unsent(clock.now() + timedelta(days=1), 9)
+    (again,) = traffic.outbox.unsent(clock.now() + timedelta(days=1), 9)
     assert (again.queue, again.message.attempt, again.message.again) == (QUEUE, 2, True)
 
 
 def test_claims_of_a_worker_that_is_known_to_be_dead_need_no_second_look(control, clock):
     traffic = control.store.traffic
-    traffic.claim(
+    traffic.claims.claim(
         [
             Claim(
                 call_id=CallId("c1"), queue=QUEUE, message=outgoing().message, worker="w",
@@ -143,8 +143,8 @@ def test_claims_of_a_worker_that_is_known_to_be_dead_need_no_second_look(control
             )
         ]
     )  # fmt: skip
-    traffic.orphan_claims("w", clock.now())
-    assert traffic.renew_claims("w", clock.now() + timedelta(seconds=60)) == 0
+    traffic.claims.orphan_claims("w", clock.now())
+    assert traffic.claims.renew_claims("w", clock.now() + timedelta(seconds=60)) == 0
     clock.pass_(1)
     assert LeasedCalls(control).reissue(clock.now()) == 1
 
@@ -159,9 +159,9 @@ def test_a_worker_whose_clock_is_behind_keeps_its_claims(control, clock):
         worker="w",
         expires_at=hour_ago,
     )
-    traffic.claim([claim])
+    traffic.claims.claim([claim])
     claims = LeasedCalls(control)
     for seconds in range(10, 100, 10):
         assert claims.reissue(clock.now()) == 0
-        traffic.renew_claims("w", hour_ago + timedelta(seconds=seconds))
+        traffic.claims.renew_claims("w", hour_ago + timedelta(seconds=seconds))
         clock.pass_(10)

@@ -29,21 +29,21 @@ def test_what_the_scheduler_goes_by_stands_where_everybody_reads_it(control):
 def test_a_cancellation_is_deleted_with_the_record_of_its_call(control, clock):
     traffic = control.store.traffic
     for name in ("ended", "queued"):
-        traffic.cancel(CallId(name))
-    traffic.commit([finished("ended", status=CallStatus.CANCELLED)])
+        traffic.cancels.cancel(CallId(name))
+    traffic.recorder.commit([finished("ended", status=CallStatus.CANCELLED)])
     clock.pass_(30 * 86400)
     retire(control, Policy())
-    assert traffic.dropped(0)[1] == ["call/queued"]
+    assert traffic.cancels.dropped(0)[1] == ["call/queued"]
 
 
 def test_a_jump_of_the_clock_deletes_nothing_for_a_day(control, clock):
     cautious = replace(control, clock=CautiousClock(clock))
-    control.store.traffic.commit([finished("kept", finished_at=cautious.clock.now())])
+    control.store.traffic.recorder.commit([finished("kept", finished_at=cautious.clock.now())])
     clock.moment += timedelta(days=30)
     retire(cautious, Policy())
     clock.pass_(86_000)
     retire(cautious, Policy())
-    assert list(control.store.traffic.finished(["kept"])) == ["kept"]
+    assert list(control.store.traffic.recorder.known(["kept"])) == ["kept"]
     clock.pass_(400)
     retire(cautious, Policy())
-    assert not control.store.traffic.finished(["kept"])
+    assert not control.store.traffic.recorder.known(["kept"])

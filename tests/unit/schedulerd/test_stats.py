@@ -78,7 +78,7 @@ def test_rates_of_a_queue_are_what_was_done_and_what_it_grew_by(control, clock, 
             started_at=at,
             finished_at=at,
         )
-        control.store.traffic.commit([finished])
+        control.store.traffic.recorder.commit([finished])
     clock.pass_(EVERY / 2)
     assert measured(90) == {}, "a minute is not over"
     clock.pass_(EVERY / 2)

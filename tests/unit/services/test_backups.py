@@ -70,7 +70,7 @@ def run_call(control: Control, name: str) -> None:
         )
     )  # fmt: skip
     running = stores.call(name, worker="w1", status=CallStatus.RUNNING, finished_at=None)
-    store.traffic.begun([running])
+    store.traffic.recorder.begin([running])
 
 
 def test_messages_of_workers_without_consumers_are_in_the_backup(
@@ -85,11 +85,11 @@ def test_messages_of_workers_without_consumers_are_in_the_backup(
         if step.startswith("waiting for 1 running call"):
             held = stores.message("long")
             until = control.clock.now()
-            control.store.traffic.claim(
+            control.store.traffic.claims.claim(
                 [Claim(call_id=held.id, queue=QUEUE, message=held, worker="w1", expires_at=until)]
             )
 
-    control.store.dumps.keep_sent("ana")
+    control.store.sent_messages.keep_sent("ana")
     with closing(MessageSpool(control.clock.now())) as messages:
         messages.take([stores.outgoing("long", f"{QUEUE}.dead")])  # it was retried since
         backups._read_queues(control, messages, report)

@@ -22,9 +22,9 @@ def dead(control: Control) -> str:
     apply(control.store, shop())
     queues.ensure(control, [QUEUE, DEAD])
     control.broker.publish([outgoing(name, DEAD, run_id=RunId(name)) for name in "abcd"])
-    control.store.traffic.commit([finished("a", run_id=RunId("a"))])
+    control.store.traffic.recorder.commit([finished("a", run_id=RunId("a"))])
     cancellations.cancel_run(control, "a")
-    control.store.traffic.cancel(CallId("b"))
+    control.store.traffic.cancels.cancel(CallId("b"))
     return DEAD
 
 

@@ -22,7 +22,9 @@ def test_only_calls_of_removed_sockets_are_left_out(control: Control) -> None:
     failure = Failure(type="KeyError", message="pot")
     for name, socket in (("gone", "store.save"), ("kept", "parse.rows")):
         values = {"run_id": RunId(name), "status": CallStatus.FAILED, "failure": failure}
-        control.store.traffic.commit([finished(name, result=None, socket=socket, **values)])
+        control.store.traffic.recorder.commit(
+            [finished(name, result=None, socket=socket, **values)]
+        )
     apply(control.store, shop(processors=shop().processors[:1], plugs=()))
 
     found = replays.failures(control, replays.Choice())

@@ -77,7 +77,7 @@ def fail(made: Home) -> None:
         "c2", result=None, socket="mail.do", status=CallStatus.FAILED, failure=failure
     )
     bad.given = given
-    made.control.store.traffic.commit([good, bad])
+    made.control.store.traffic.recorder.commit([good, bad])
 
 
 @pytest.fixture

@@ -46,7 +46,7 @@ def test_lines_of_one_moment_stay_as_they_were_printed(control: Control) -> None
 def test_the_record_of_a_call_keeps_its_order_too(control: Control) -> None:
     steps = [f"step {n}" for n in range(30)]
     output = "\r1%\r99%\n" + "\n".join(steps)
-    control.store.traffic.commit([stores.finished("c2", output=output)])
+    control.store.traffic.recorder.commit([stores.finished("c2", output=output)])
     assert texts(control) == ["99%", *steps]
 
 
@@ -72,6 +72,6 @@ def test_a_span_holds_what_was_printed_in_it(control: Control) -> None:
 
 def test_a_long_call_is_found_by_the_time_of_its_end(control: Control) -> None:
     times = {"received_at": NOW - timedelta(hours=3), "finished_at": NOW}
-    control.store.traffic.commit([stores.finished("c3", output="saved", **times)])
+    control.store.traffic.recorder.commit([stores.finished("c3", output="saved", **times)])
     assert [line.text for line in logs.read(control, logs.Filter(since=NOW))] == ["saved"]
     assert logs.read(control, logs.Filter(since=NOW + timedelta(milliseconds=1))) == []

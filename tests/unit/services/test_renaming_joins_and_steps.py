@@ -68,10 +68,10 @@ def test_values_that_arrive_under_the_former_name_return_to_their_queue(me: Cont
         mode="zip",
         needs=("left", "right"),
     )
-    me.store.traffic.arrive([arrival])
-    assert [pile.socket for pile in me.store.traffic.piles("shop")] == ["shop.store.save"]
+    me.store.traffic.joins.arrive([arrival])
+    assert [pile.socket for pile in me.store.traffic.joins.piles("shop")] == ["shop.store.save"]
     assert renames.follow(me) == 1
-    assert me.store.traffic.piles("shop") == []
+    assert me.store.traffic.joins.piles("shop") == []
 
 
 def canvas(me: Control, network: str) -> str:

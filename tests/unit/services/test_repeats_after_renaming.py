@@ -28,7 +28,7 @@ def fail(me: Control, name: str, socket: str = "store.save", network: str = "sho
         status=CallStatus.FAILED, failure=Failure(type="KeyError", message="pot"),
         received_at=now, finished_at=now,
     )  # fmt: skip
-    me.store.traffic.commit([failed])
+    me.store.traffic.recorder.commit([failed])
     dead = f"{network}.{socket}.dead"
     queues.ensure(me, [dead])
     me.broker.publish([outgoing(name, dead, run_id=RunId(name))])

@@ -62,10 +62,10 @@ def test_direct_and_plugged_messages_of_changed_processors_are_counted(control: 
 
 def test_calls_that_run_are_counted(control: Control) -> None:
     running = {"status": CallStatus.RUNNING, "finished_at": None}
-    control.store.traffic.begun(
+    control.store.traffic.recorder.begin(
         [call("c1", socket="store.do", **running), call("c2", socket="mail.do", **running)]
     )
-    control.store.traffic.begun([call("c3", socket="store.do")])
+    control.store.traffic.recorder.begin([call("c3", socket="store.do")])
     draft = drafted.begin(*recipes.present(control, "shop"))
     draft = drafts.edit(draft, "code", with_code("store", "def do(x): return 2 * x\n"))
     planned = recipes.with_affected(control, drafts.plan(control, draft))

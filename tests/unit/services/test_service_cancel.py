@@ -27,8 +27,8 @@ def control(control: Control) -> Control:
 
 
 def test_a_run_is_found_by_its_id_and_by_those_of_its_calls(control: Control) -> None:
-    control.store.traffic.commit([finished("abc1", run_id=RunId("first"))])
-    control.store.traffic.begun(
+    control.store.traffic.recorder.commit([finished("abc1", run_id=RunId("first"))])
+    control.store.traffic.recorder.begin(
         [call("abc2", run_id=RunId("first"), status=CallStatus.RUNNING, finished_at=None)]
     )
     for name in ("first", "abc1", "abc2"):
@@ -40,7 +40,7 @@ def test_a_run_is_found_by_its_id_and_by_those_of_its_calls(control: Control) ->
 def test_what_nobody_has_heard_of_yet_may_be_queued(control: Control) -> None:
     sent = CallId(new_id())
     assert cancellations.cancel_run(control, sent).run_id == sent
-    assert control.store.traffic.are_dropped([sent]) == {sent}
+    assert control.store.traffic.cancels.are_dropped([sent]) == {sent}
     with pytest.raises(NotFound):
         cancellations.cancel_run(control, "nonsense")
 
@@ -60,7 +60,7 @@ def test_a_failure_of_a_cancelled_run_is_replayed_not_retried(control: Control) 
         status=CallStatus.FAILED,
         failure=Failure(type="ValueError", message="bad row"),
     )
-    control.store.traffic.commit([failed])
+    control.store.traffic.recorder.commit([failed])
     cancellations.cancel_run(control, "bad")
     with pytest.raises(Refused, match="bad or its run was cancelled") as caught:
         replays.retry(control, [failed.call])
@@ -77,7 +77,7 @@ def test_who_may_only_read_ends_nothing(tmp_path: Path) -> None:
 def confirm(control: Control, position: int) -> None:
     """Confirm cancellations as the worker `w1`."""
     made = Confirmation(worker="w1", pid=9, network="shop", deployment="d1", position=position)
-    control.store.traffic.confirm(made, 60.0)
+    control.store.traffic.confirmations.confirm(made, 60.0)
 
 
 def test_a_worker_that_does_not_confirm_is_named(
@@ -92,7 +92,7 @@ def test_a_worker_that_does_not_confirm_is_named(
         f"call {sent}: cancellation requested, but not confirmed by w1, which may still start it"
     )
     assert cancellations.cancel_run(control, sent).unconfirmed == ("w1",)
-    confirm(control, control.store.traffic.last_cancellation())
+    confirm(control, control.store.traffic.confirmations.last_cancellation())
     assert cancellations.cancel(control, sent).unconfirmed == ()
 
 
@@ -124,10 +124,10 @@ def test_a_running_call_that_has_ended_does_not_wait_for_other_workers(
 ) -> None:
     monkeypatch.setattr(cancellations, "PATIENCE", 0.05)
     confirm(control, 0)  # a worker of a lost host
-    control.store.traffic.begun([call("c1", status=CallStatus.RUNNING, finished_at=None)])
+    control.store.traffic.recorder.begin([call("c1", status=CallStatus.RUNNING, finished_at=None)])
     sent = cancellations.request(control, "c1")
     assert cancellations.await_workers(control, [sent]).workers == ("w1",)
-    control.store.traffic.commit([finished("c1", status=CallStatus.CANCELLED)])
+    control.store.traffic.recorder.commit([finished("c1", status=CallStatus.CANCELLED)])
     assert cancellations.await_workers(control, [sent]).workers == ()
     run = cancellations.request_run(control, "c1")
     assert cancellations.await_workers(control, [sent, run]).workers == ("w1",)
@@ -135,7 +135,7 @@ def test_a_running_call_that_has_ended_does_not_wait_for_other_workers(
 
 def test_a_cancelled_canvas_names_workers_that_may_start_its_steps(control: Control) -> None:
     canvas = call("c1", status=CallStatus.CANCELLED, worker="")
-    control.store.traffic.begun([canvas])
+    control.store.traffic.recorder.begin([canvas])
     gone = cancellations.outcome(control, canvas.id, Unconfirmed(("w1",)))
     assert gone.unconfirmed == ("w1",)
 
@@ -152,7 +152,7 @@ def test_a_call_that_ended_before_its_worker_learned_of_it_is_not_called_cancell
     control: Control, status: CallStatus, said: str
 ) -> None:
     sent = cancellations.request(control, new_id())
-    control.store.traffic.commit([finished(sent, status=status, duration=0.5)])
+    control.store.traffic.recorder.commit([finished(sent, status=status, duration=0.5)])
     if said:
         with pytest.raises(Refused, match=said):
             cancellations.outcome(control, sent)

@@ -51,7 +51,7 @@ def measured(control: Control) -> flow_graphs.Reading:
 
 
 def work(control: Control, count: int, *, name: str = "c", **fields: object) -> None:
-    control.store.traffic.commit([finished(f"{name}{n}", **fields) for n in range(count)])
+    control.store.traffic.recorder.commit([finished(f"{name}{n}", **fields) for n in range(count)])
 
 
 def begin(control: Control) -> None:

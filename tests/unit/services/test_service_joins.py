@@ -61,7 +61,7 @@ def wait(control: Control, id_: str, argument: str, minute: int, **fields: str) 
     )
     at = NOON.replace(minute=minute)
     made = call(id_, socket="store.save", status=CallStatus.WAITING, received_at=at)
-    control.store.traffic.arrive(
+    control.store.traffic.joins.arrive(
         [Arrival(slot=slot, call=made, mode="zip", needs=("left", "right"))]
     )
 
@@ -76,7 +76,7 @@ def scatter(control: Control, index: int) -> None:
         message=structs.replace(message(f"part{index}"), gathers=gathers),
     )
     made = call(f"part{index}", socket="store.all", status=CallStatus.WAITING)
-    control.store.traffic.arrive([Arrival(slot=slot, call=made, mode="gather", total=3)])
+    control.store.traffic.joins.arrive([Arrival(slot=slot, call=made, mode="gather", total=3)])
 
 
 def test_a_listing_says_what_waits_and_what_is_missing(control: Control) -> None:

@@ -26,11 +26,11 @@ def test_a_run_of_many_calls_does_not_hide_the_others(
     with open_control(settings, name="test") as control:
         control.store.migrate()
         apply(control.store, shop())
-        control.store.traffic.commit(
+        control.store.traffic.recorder.commit(
             [finished(name, run_id=RunId(name), received_at=early) for name in ("one", "two")]
         )
         many = (finished(f"c{number}", run_id=RunId("large")) for number in range(300))
-        control.store.traffic.commit(list(many))
+        control.store.traffic.recorder.commit(list(many))
         found = kinds.page(control, "run").names
     assert (found[0], sorted(found[1:])) == ("large", ["one", "two"])
 

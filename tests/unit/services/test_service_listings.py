@@ -47,7 +47,7 @@ def record(control: Control, begin: int, end: int, **fields: object) -> None:
             "duration": float(number % 4) or None,
             "received_at": NOON + timedelta(seconds=number // 3),
         }
-        control.store.traffic.commit([finished(f"c{number:03}", **own | fields)])
+        control.store.traffic.recorder.commit([finished(f"c{number:03}", **own | fields)])
 
 
 def listed(control: Control, kind: str, calls: CallFilter = ANY) -> Iterator[Table]:
@@ -123,7 +123,7 @@ def test_an_empty_listing_is_one_empty_table(control: Control) -> None:
 def test_calls_hold_their_small_results(control: Control) -> None:
     big = b'"' + b"x" * call_pages.SMALL + b'"'
     for name, result in (("d1", b'{"a": [20]}'), ("d2", big), ("d3", None), ("d4", b"null")):
-        control.store.traffic.commit(
+        control.store.traffic.recorder.commit(
             [finished(name, result=result, size=len(result or b""), run_id=RunId("d"))]
         )
     wanted = Selection(calls=CallFilter(run_id="d"))

@@ -66,8 +66,10 @@ def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Control]:
         shopfloor.fill(control)
         stores.beat(control.store, "h4", status=AgentStatus.LOST)
         running = stores.call(RUNNING, network="shop", status=CallStatus.RUNNING, finished_at=None)
-        control.store.traffic.begun([running])
-        control.store.traffic.commit([stores.finished(ENDED, network="shop", run_id=ENDED)])
+        control.store.traffic.recorder.begin([running])
+        control.store.traffic.recorder.commit(
+            [stores.finished(ENDED, network="shop", run_id=ENDED)]
+        )
         pinned = DeploymentSpec(name="pinned", processor="store", agent="h1", cpus=1)
         edit = network_edits.with_deployment(pinned)
         network_edits.carry_out(control, network_edits.edit(control, "shop", edit))

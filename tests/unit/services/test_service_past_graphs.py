@@ -74,7 +74,7 @@ def test_the_numbers_are_those_of_the_moment(home: Home) -> None:
     late = then + timedelta(seconds=1)
     done.append(finished("late", **calls | {"received_at": late, "finished_at": late}))
     done.append(finished("bad", **calls, status=CallStatus.FAILED))
-    home.control.store.traffic.commit(done)
+    home.control.store.traffic.recorder.commit(done)
     home.clock.pass_by(HOUR)
 
     found = measured(home, then)

@@ -42,7 +42,9 @@ def test_a_renamed_network_has_the_records_of_its_former_name(home: Home) -> Non
     record(home, then - timedelta(seconds=30), waiting=60)
     record(home, then, waiting=60)
     calls = {"socket": "store.do", "plug": PLUG, "received_at": then, "finished_at": then}
-    home.control.store.traffic.commit([finished(f"c{number}", **calls) for number in range(40)])
+    home.control.store.traffic.recorder.commit(
+        [finished(f"c{number}", **calls) for number in range(40)]
+    )
     home.clock.pass_by(HOUR)
     before = measured(home, then)
     renaming.rename_network(acting(home), "shop", "market")

@@ -41,8 +41,8 @@ def ids(control: Control, which: Choice) -> list[str]:
 
 
 def test_what_was_run_again_in_its_run_waits_for_nobody(control: Control) -> None:
-    control.store.traffic.commit([failed("a1"), failed("b1"), failed("c1")])
-    control.store.traffic.commit(
+    control.store.traffic.recorder.commit([failed("a1"), failed("b1"), failed("c1")])
+    control.store.traffic.recorder.commit(
         [
             finished("a2", run_id=RunId("a1"), replays="a1"),
             failed("b2", run_id=RunId("b1"), replays="b1"),
@@ -55,7 +55,7 @@ def test_what_was_run_again_in_its_run_waits_for_nobody(control: Control) -> Non
 
 
 def test_failures_of_cancelled_runs_are_told_from_the_others(control: Control) -> None:
-    control.store.traffic.commit([failed("a1"), failed("b1")])
+    control.store.traffic.recorder.commit([failed("a1"), failed("b1")])
     cancellations.cancel_run(control, "a1")
     found = replays.failures(control, Choice())
     rest, ended = replays.by_cancelled_run(control, found)
@@ -63,14 +63,14 @@ def test_failures_of_cancelled_runs_are_told_from_the_others(control: Control) -
 
 
 def test_a_call_that_failed_before_its_cancellation_is_not_retried(control: Control) -> None:
-    control.store.traffic.cancel(CallId("a1"))
-    control.store.traffic.commit([failed("a1"), failed("b1")])
+    control.store.traffic.cancels.cancel(CallId("a1"))
+    control.store.traffic.recorder.commit([failed("a1"), failed("b1")])
     rest, ended = replays.by_cancelled_run(control, replays.failures(control, Choice()))
     assert ([call.id for call in rest], [call.id for call in ended]) == (["b1"], ["a1"])
 
 
 def test_a_call_that_is_named_twice_runs_once(control: Control) -> None:
-    control.store.traffic.commit([failed("a1", socket="store.save")])
+    control.store.traffic.recorder.commit([failed("a1", socket="store.save")])
     found = replays.failures(control, Choice(names=("a1", "a1")))
     (repeat,) = replays.retry(control, found, Payload(body=b"1"))
     assert [message.id for message in queues.peek(control, "shop.store.save")] == [repeat.id]
@@ -81,9 +81,9 @@ def test_failures_behind_many_that_were_answered_are_found(
 ) -> None:
     monkeypatch.setattr(call_pages, "ROWS", 2)
     early = NOON - timedelta(hours=1)
-    control.store.traffic.commit([failed("old", received_at=early, finished_at=early)])
-    control.store.traffic.commit([failed(f"new{number}") for number in range(5)])
-    control.store.traffic.commit(
+    control.store.traffic.recorder.commit([failed("old", received_at=early, finished_at=early)])
+    control.store.traffic.recorder.commit([failed(f"new{number}") for number in range(5)])
+    control.store.traffic.recorder.commit(
         [
             finished(f"again{number}", run_id=RunId(f"new{number}"), replays=f"new{number}")
             for number in range(5)
@@ -97,7 +97,9 @@ def test_letters_of_forgotten_failures_go_in_the_order_of_their_queue(
 ) -> None:
     dead = "shop.store.save.dead"
     queues.ensure(control, [dead])
-    control.store.traffic.commit([failed(f"a{number}", socket="store.save") for number in range(4)])
+    control.store.traffic.recorder.commit(
+        [failed(f"a{number}", socket="store.save") for number in range(4)]
+    )
     control.broker.publish([outgoing(f"a{number}", dead) for number in (2, 0, 3, 1)])
     gone: list[str] = []
     remove = control.broker.remove
@@ -121,7 +123,7 @@ def fail_without_publishing(control: Control) -> Outgoing:
     queues.ensure(control, ["shop.store.save", DEAD])
     letter = outgoing("a1", DEAD, origin="shop.store.save", reason="KeyError")
     commit = failed("a1", socket="store.save")
-    control.store.traffic.commit([structs.replace(commit, outgoing=(letter,))])
+    control.store.traffic.recorder.commit([structs.replace(commit, outgoing=(letter,))])
     return letter
 
 
@@ -133,11 +135,11 @@ def test_a_dead_letter_that_is_on_its_way_is_awaited(
 
     def publish(_sentence: str) -> None:
         control.broker.publish([letter])
-        control.store.traffic.sent([letter])
+        control.store.traffic.outbox.mark_sent([letter])
 
     monkeypatch.setattr(waiting, "until", partial(until, on_change=publish))
     act(control, replays.failures(control, Choice()))
-    assert control.store.traffic.unsent_owners([DEAD]) == {}
+    assert control.store.traffic.outbox.unsent_owners([DEAD]) == {}
     assert queues.peek(control, DEAD) == []
     assert [message.id for message in queues.peek(control, "shop.store.save")] == queued
 

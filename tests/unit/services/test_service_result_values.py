@@ -30,7 +30,7 @@ def record(control: Control, minutes_ago: float, result: object, socket: str = "
         f"{socket}{minutes_ago}", result=json.dumps(result).encode(), socket=socket,
         received_at=at, finished_at=at,
     )  # fmt: skip
-    control.store.traffic.commit([call])
+    control.store.traffic.recorder.commit([call])
 
 
 def read(control: Control, kind: str, name: str) -> dict[str, tuple[float | None, ...]]:

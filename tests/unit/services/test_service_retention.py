@@ -27,11 +27,11 @@ def control(control: Control) -> Control:
 def fill(control: Control) -> None:
     for name, network, days in (("a", "shop", 2), ("b", "shop", 9), ("c", "farm", 9)):
         at = SOON - timedelta(days=days)
-        control.store.traffic.commit(
+        control.store.traffic.recorder.commit(
             [finished(name, network=network, received_at=at, started_at=at, finished_at=at)]
         )
     at = SOON - timedelta(days=9)
-    control.store.traffic.begun(
+    control.store.traffic.recorder.begin(
         [call("open", status=CallStatus.RUNNING, received_at=at, finished_at=None)]
     )
 
@@ -80,4 +80,4 @@ def test_what_was_cancelled_outlives_its_records_as_it_may_be_queued(control: Co
     cancellations.cancel_run(control, queued)
     retention.keep(control, "calls", 0.000001)
     retention.collect(control, retention.ages(control), with_cancellations=True)
-    assert control.store.traffic.are_dropped([queued]) == {queued}
+    assert control.store.traffic.cancels.are_dropped([queued]) == {queued}

@@ -98,10 +98,10 @@ def test_ended_runs_are_told_once_and_before_the_first_assignment(
         heard.append(ended)
 
     follower = AssignmentWatcher(control, identity, heard.append, drop, print)
-    control.store.traffic.cancel_run(RunId("r1"))
+    control.store.traffic.cancels.cancel_run(RunId("r1"))
     follower.tick()
     assert heard == [["r1"], None]
-    control.store.traffic.cancel_run(RunId("r2"))
+    control.store.traffic.cancels.cancel_run(RunId("r2"))
     follower.tick()
     assert heard[2:] == [["r2"]]
 
@@ -178,14 +178,14 @@ def test_leases_of_a_dead_worker_of_this_name_end_and_its_own_are_renewed(
         python="", status=str(tmp_path / "w.status"),
     )  # fmt: skip
     traffic, clock = control.store.traffic, Calendar()
-    traffic.lease_calls("w1", [CallId("old")], 60.0)
+    traffic.leases.lease_calls("w1", [CallId("old")], 60.0)
     follower = AssignmentWatcher(replace(control, clock=clock), identity, print, print, print)
     follower.tick()
-    assert traffic.lease_calls("w2", [CallId("old")], 60.0) == {"old"}
-    traffic.lease_calls("w1", [CallId("new")], 0.0)
+    assert traffic.leases.lease_calls("w2", [CallId("old")], 60.0) == {"old"}
+    traffic.leases.lease_calls("w1", [CallId("new")], 0.0)
     clock.seconds += CLAIM_LEASE.total_seconds()
     follower.tick()
-    assert traffic.lease_calls("w2", [CallId("new")], 60.0) == set()
+    assert traffic.leases.lease_calls("w2", [CallId("new")], 60.0) == set()
 
 
 def test_a_worker_confirms_cancellations_when_it_has_ended_what_it_held(
@@ -203,15 +203,15 @@ def test_a_worker_confirms_cancellations_when_it_has_ended_what_it_held(
         lambda _ended, position, _is_all: positions.append(position), print,
     )  # fmt: skip
     watcher.tick()
-    traffic.cancel(CallId("c1"))
-    first = traffic.last_cancellation()
+    traffic.cancels.cancel(CallId("c1"))
+    first = traffic.confirmations.last_cancellation()
     watcher.tick()
     assert positions == [first]
-    assert traffic.unconfirmed(first) == (["w1"], [])
+    assert traffic.confirmations.unconfirmed(first) == (["w1"], [])
     watcher.confirm(first)
     watcher.tick()
-    assert traffic.unconfirmed(first) == ([], [])
-    assert traffic.unconfirmed(first + 1) == (["w1"], [])
+    assert traffic.confirmations.unconfirmed(first) == ([], [])
+    assert traffic.confirmations.unconfirmed(first + 1) == (["w1"], [])
 
 
 def test_a_running_call_ends_that_a_client_of_an_earlier_release_cancelled(
@@ -228,7 +228,7 @@ def test_a_running_call_ends_that_a_client_of_an_earlier_release_cancelled(
     watcher.tick()
     for name, worker in (("c1", "w1"), ("c2", "w2")):
         running = stores.call(name, worker=worker, status=CallStatus.RUNNING)
-        control.store.traffic.begun([running])
+        control.store.traffic.recorder.begin([running])
     database = control.store._database
 
     def request() -> None:
@@ -255,11 +255,11 @@ def test_a_worker_forgets_cancellations_that_were_deleted(control: Control, tmp_
 
     watcher = AssignmentWatcher(replace(control, clock=clock), identity, print, drop, print)
     for name in ("c1", "c2"):
-        traffic.cancel(CallId(name))
-    last = traffic.last_cancellation()
+        traffic.cancels.cancel(CallId(name))
+    last = traffic.confirmations.last_cancellation()
     watcher.tick()
-    traffic.commit([stores.finished("c2", status=CallStatus.CANCELLED)])
-    assert traffic.expire(datetime.max.replace(tzinfo=UTC), 10, with_cancellations=True) == 1
+    traffic.recorder.commit([stores.finished("c2", status=CallStatus.CANCELLED)])
+    assert traffic.calls.expire(datetime.max.replace(tzinfo=UTC), 10, with_cancellations=True) == 1
     watcher.tick()
     messages = [stores.outgoing(name, run_id=f"run of {name}").message for name in ("c1", "c2")]
     assert [known.covers(message) for message in messages] == [True, True]
@@ -288,7 +288,7 @@ def test_workers_rarely_read_all_cancellations_again_and_not_together(
         return AssignmentWatcher(replace(control, clock=clock), identity, print, drop, print)
 
     watchers = [watcher(f"w{number}") for number in range(4)]
-    control.store.traffic.cancel_run(RunId("r1"))
+    control.store.traffic.cancels.cancel_run(RunId("r1"))
     for _ in range(12):
         clock.seconds += 3600
         for each in watchers:

@@ -14,11 +14,9 @@ from agentd.worker.commit.batches import Commit, CommitterCallbacks
 from agentd.worker.commit.committer import Committer
 from flowctl.clock import SystemClock
 from flowctl.errors import StateUnavailable
-from flowctl.model.calls.calls import Call
 from flowctl.model.calls.calls import Event as LogLine
-from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.commits import Committed, Finished
 from flowctl.model.calls.messages import Outgoing
-from flowctl.model.ids import CallId
 from tests.flows import NOW, item, route
 from tests.stores import finished
 
@@ -34,21 +32,16 @@ class Traffic:
         self.is_away, self.asked = False, Event()
         self.told: SimpleQueue[LogLine] = SimpleQueue()
 
-    def begun(self, _calls: Sequence[Call]) -> None:
+    def add(self, events: Sequence[LogLine]) -> None:
         self.asked.set()
         if self.is_away:
             raise StateUnavailable("the database is away")
-
-    def add(self, events: Sequence[LogLine]) -> None:
         for event in events:
             self.told.put(event)
 
-    def lease_calls(self, _worker: str, ids: Sequence[CallId], _seconds: float) -> set[CallId]:
-        return set(ids)
-
-    def commit(self, batch: Sequence[Finished], *, sent: Sequence[Outgoing]) -> set[CallId]:
+    def commit(self, batch: Sequence[Finished], *, sent: Sequence[Outgoing]) -> Committed:
         self.batches.append([each.call.id for each in batch])
-        return {each.call.id for each in batch}
+        return Committed({outcome.call.id for outcome in batch})
 
 
 @pytest.fixture
@@ -68,7 +61,7 @@ def ticks() -> SimpleQueue[str]:
 
 @pytest.fixture
 def keeper(traffic: Traffic, done: Event, ticks: SimpleQueue[str]) -> Iterator[Committer]:
-    store: Any = SimpleNamespace(traffic=traffic, events=traffic)
+    store: Any = SimpleNamespace(traffic=SimpleNamespace(recorder=traffic), events=traffic)
     control: Any = SimpleNamespace(clock=SystemClock(), store=store, broker=None)
     consumer: Any = SimpleNamespace(ack=lambda _: None, queues=frozenset)
     ignore: Any = lambda *_: None  # noqa: E731

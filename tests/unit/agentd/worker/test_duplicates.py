@@ -40,7 +40,7 @@ def test_one_worker_runs_a_call_until_its_outcome_is_on_record(store: Store) -> 
     first, second = sent(), sent()
     assert one.judge([first]).run == [first]
     assert other.judge([second]).elsewhere == [second]
-    store.traffic.commit([finished("c1")])
+    store.traffic.recorder.commit([finished("c1")])
     one.release(["c1"])
     assert other.judge([second]).ended == [second]
     assert other.judge([third := sent("c2")]).run == [third]
@@ -57,14 +57,14 @@ def test_a_call_that_was_given_up_runs_elsewhere(store: Store) -> None:
 
 
 def test_a_later_attempt_covers_the_earlier_ones(store: Store) -> None:
-    store.traffic.begun([finished("c1", attempt=2, status=CallStatus.RUNNING).call])
+    store.traffic.recorder.begin([finished("c1", attempt=2, status=CallStatus.RUNNING).call])
     verdict = worker(store, "w1").judge([early := sent(), late := sent(attempt=2)])
     assert (verdict.ended, verdict.run) == ([early], [late])
 
 
 def test_outputs_are_sent_again_only_for_what_was_delivered_again(store: Store) -> None:
     """The sender's repeat of a message has nothing to do with whether its outputs were sent."""
-    store.traffic.commit([finished("c1", outgoing("d1"))])
+    store.traffic.recorder.commit([finished("c1", outgoing("d1"))])
     judge = worker(store, "w1").judge
     assert judge([sent()]).unsent == []
     (output,) = judge([sent(redelivered=True)]).unsent

@@ -37,7 +37,7 @@ def test_executors_and_cancellations_do_not_wait_for_queues(
         control, identity, assigned.append, lambda ended, *_: dropped.extend(ended), troubles.append,
         prepare=prepared.append,
     )  # fmt: skip
-    control.store.traffic.cancel_run(RunId("r1"))
+    control.store.traffic.cancels.cancel_run(RunId("r1"))
     watcher.tick()
     assert (assigned, dropped) == ([], ["r1"])
     assert "until a scheduler declares queue" in troubles[-1]

@@ -107,7 +107,7 @@ def test_a_call_that_lost_its_worker_each_time_is_given_up(
     keeper.look([one])
     assert told.get(timeout=PATIENCE) == []
     assert released.get(timeout=PATIENCE) == [one]
-    call = store.traffic.call("c1")
+    call = store.traffic.calls.get("c1")
     assert call.status is CallStatus.FAILED
     assert call.failure is not None
     assert call.failure.type == "poison"

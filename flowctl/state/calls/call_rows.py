@@ -1,0 +1,75 @@
+"""Calls as rows of their table, and the rules by which a row replaces an earlier one."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from operator import itemgetter
+from typing import Any
+
+from msgspec.structs import astuple
+
+from flowctl.model.calls.calls import Call
+from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.state.db.bulk_sql import Row, upsert
+from flowctl.state.db.database import Database
+from flowctl.state.db.fields import (
+    EnumColumn,
+    JsonColumn,
+    TextColumn,
+    TimeColumn,
+    clean,
+    encode,
+    micros,
+)
+from flowctl.state.db.traffic_tables import CALL_IS_UNRUN, CallRow
+
+COLUMNS = (*Call.__struct_fields__, "processor", "at", "error")
+WITH_INPUT = (*COLUMNS, "input", "input_type")
+times_of = itemgetter(*map(COLUMNS.index, ("received_at", "started_at", "finished_at")))
+"""Return the times in a row, as microseconds."""
+
+_CONVERTERS: dict[type, Callable[[Any], Any]] = {
+    TimeColumn: micros,
+    EnumColumn: str,
+    JsonColumn: encode,
+    TextColumn: clean,
+}
+_CONVERSIONS = tuple(
+    (place, convert)
+    for place, name in enumerate(Call.__struct_fields__)
+    if (convert := _CONVERTERS.get(type(getattr(CallRow, name))))
+)
+_KEPT = {"id", "at"}
+_OPEN = ", ".join(f"'{status}'" for status in CallStatus if status not in TERMINAL)
+
+
+def _replace_open(names: Sequence[str]) -> str:
+    values = ", ".join(f"{name} = excluded.{name}" for name in names if name not in _KEPT)
+    return f"ON CONFLICT (id) DO UPDATE SET {values} WHERE (call.status IN ({_OPEN}) OR {CALL_IS_UNRUN})"
+
+
+_IS_CURRENT = "(excluded.status <> 'retrying' OR excluded.attempt >= call.attempt)"
+PROGRESS = _replace_open(COLUMNS)
+"""A record replaces that of an open call."""
+OUTCOME = f"{_replace_open(WITH_INPUT)} AND {_IS_CURRENT}"
+"""An outcome replaces the record of an open call; a late retry does not replace a later attempt."""
+OUTCOME_WITHOUT_INPUT = f"{PROGRESS} AND {_IS_CURRENT}"
+
+
+def call_row(database: Database, call: Call, *more: object) -> Row:
+    """Return the values of `COLUMNS` for a call, followed by `more`."""
+    values = list(astuple(call))
+    for place, convert in _CONVERSIONS:
+        if (value := values[place]) is not None:
+            values[place] = convert(value)
+    received, started, finished = times_of(values)
+    at = received or started or finished or micros(database.clock.now())
+    error = clean(f"{call.failure.type}: {call.failure.message}")[:500] if call.failure else ""
+    return (*values, call.socket.partition(".")[0], at, error, *more)
+
+
+def write_calls(database: Database, calls: Iterable[Call], rule: str = PROGRESS) -> set[str]:
+    """Write the records of different calls, without their inputs; return the IDs of those written."""
+    # Sorted, so that transactions lock the rows in the same order.
+    rows = [call_row(database, call) for call in sorted(calls, key=lambda call: call.id)]
+    return upsert(database, "call", COLUMNS, rows, rule)

@@ -1,0 +1,230 @@
+"""Sends a commit of new calls to Postgres in one statement, which saves six round trips or more.
+
+This module knows tables and rows, not what they mean: `DeferredWrites` collects them from the code that also
+runs in the general transaction. The server checks what that code assumed, and writes all or nothing.
+
+A small commit calls a procedure, whose plans are made once per connection. A large one is sent column by
+column, with a value that all rows share only once, which is worth a second round trip and new plans.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, TypeVar, cast
+
+import msgspec
+
+from flowctl.clock import SystemClock
+from flowctl.errors import Conflict
+from flowctl.state.db.database import Database, Repository, representable, single_statement
+from flowctl.state.db.deferred_writes import DeferredWrites, NeedsTransaction
+from flowctl.state.db.drivers import Rows, json_rows
+from flowctl.state.db.tables import Table, column_names
+from flowctl.state.db.traffic_tables import (
+    DEPENDENT_TABLES,
+    CallRow,
+    EventRow,
+    OutboxRow,
+    ResultRow,
+)
+
+T = TypeVar("T")
+
+MANY_CALLS = 48
+MANY_BYTES = 64 * 1024
+"""Bytes of results from which a commit of few calls is large."""
+MAX_FAILURES = 3
+PAUSE = 1.0
+"""Seconds without an attempt after the server has refused `MAX_FAILURES` in a row."""
+
+
+def _columns(table: type[Table], serial: str = "") -> set[str]:
+    return set(column_names(table)) - {serial}
+
+
+_INSERTS = {
+    "call": _columns(CallRow, "seq"),
+    "result": _columns(ResultRow),
+    "event": _columns(EventRow, "id"),
+    "outbox": _columns(OutboxRow),
+}
+_DELETES = {"outbox": {"message_id", "attempt", "queue"}}
+_HAS_DEPENDENTS = " OR ".join(
+    f"EXISTS (SELECT FROM {table} WHERE call_id = ANY (ids))" for table in DEPENDENT_TABLES
+)
+_NO_ROWS = Rows((), ())
+
+
+class SingleStatement(Repository):
+    """Attempts commits without a transaction of several statements."""
+
+    def __init__(self, database: Database) -> None:
+        super().__init__(database)
+        self._timer = SystemClock()
+        self._paused_until = 0.0
+        self._failures = 0
+
+    def attempt(self, write: Callable[[Database], T]) -> T | None:
+        """Return the value of `write` if its writes took effect; after None, nothing was written."""
+        if self._timer.monotonic() < self._paused_until:
+            return None
+        try:
+            value = self._run(write)
+        except NeedsTransaction:
+            return None
+        except Conflict:  # another writer added one of the rows after the check
+            value = None
+        self._failures = self._failures + 1 if value is None else 0
+        if self._failures >= MAX_FAILURES:  # the next would probably fail, too
+            self._paused_until = self._timer.monotonic() + PAUSE
+        return value
+
+    @single_statement
+    def _run(self, write: Callable[[Database], T]) -> T | None:
+        writes = DeferredWrites(self.database.clock, _INSERTS, _DELETES)
+        value = write(cast("Database", writes))
+        if "call" not in writes.inserted:  # its key keeps a repeated statement from writing twice
+            raise NeedsTransaction("call")
+        send = _send_columns if _is_large(writes) and not writes.canvas else _call_procedure
+        with representable():
+            return value if send(self.database.cursor(), writes) else None
+
+
+def _is_large(writes: DeferredWrites) -> bool:
+    results = writes.inserted.get("result", _NO_ROWS).rows
+    size = sum(len(row[-1]) for row in results)
+    return len(writes.inserted["call"].rows) >= MANY_CALLS or size >= MANY_BYTES
+
+
+# Small commits
+
+_PARAMETERS = {"call": "calls", "result": "results", "event": "told", "outbox": "posted"}
+"""Workers of earlier releases call the procedure, too: its parameters must not change."""
+_CALL = "SELECT record_fresh(%s, %s, %s, %s, %s)"
+_CALL_IN_CANVAS = f"{_CALL} FROM (SELECT FROM canvas WHERE id = %s AND NOT failed FOR UPDATE SKIP LOCKED) AS running"
+"""The procedure runs only if the canvas can be locked, so a cancellation comes before or after it."""
+_DEFAULTS = """
+SELECT relname, attname, pg_get_expr(adbin, adrelid) FROM pg_attrdef
+JOIN pg_attribute ON attrelid = adrelid AND attnum = adnum AND attnotnull
+JOIN pg_class ON pg_class.oid = adrelid WHERE adrelid = ANY (%s::regclass[])
+"""
+
+
+def install(database: Database) -> None:
+    """Replace the procedure by one that writes the present columns."""
+    rows = database.execute(_DEFAULTS, [list(_PARAMETERS)]).fetchall()
+    database.execute(procedure({(table, column): value for table, column, value in rows}))
+
+
+def procedure(defaults: Mapping[tuple[str, str], str]) -> str:
+    """Return the definition of the procedure, which returns false if it has written nothing.
+
+    `defaults` are SQL expressions by table and column: workers of earlier releases omit newer columns.
+    """
+    inserts = "".join(_insert(table, defaults) for table in _PARAMETERS)
+    return f"""
+CREATE OR REPLACE FUNCTION record_fresh(calls json, results json, told json, posted json, sent json)
+RETURNS boolean LANGUAGE plpgsql SET lock_timeout = '5s' AS $$
+DECLARE
+    ids text[] := ARRAY(SELECT json_array_elements(calls) ->> 'id');
+BEGIN
+    IF {_HAS_DEPENDENTS} THEN
+        RETURN FALSE;
+    END IF;
+    IF sent IS NOT NULL THEN
+        DELETE FROM outbox USING json_populate_recordset(NULL::outbox, sent) AS gone
+        WHERE outbox.message_id = gone.message_id AND outbox.attempt = gone.attempt
+            AND outbox.queue = gone.queue;
+    END IF;{inserts}
+    RETURN TRUE;
+EXCEPTION WHEN unique_violation THEN
+    RETURN FALSE;
+END
+$$
+"""
+
+
+def _insert(table: str, defaults: Mapping[tuple[str, str], str]) -> str:
+    names, parameter = sorted(_INSERTS[table]), _PARAMETERS[table]
+    values = [
+        f"COALESCE({name}, {defaults[table, name]})" if (table, name) in defaults else name
+        for name in names
+    ]
+    return f"""
+    IF {parameter} IS NOT NULL THEN
+        INSERT INTO {table} ({", ".join(names)})
+        SELECT {", ".join(values)} FROM json_populate_recordset(NULL::{table}, {parameter});
+    END IF;"""
+
+
+def _call_procedure(cursor: Any, writes: DeferredWrites) -> bool:
+    groups = [*map(writes.inserted.get, _PARAMETERS), writes.deleted.get("outbox")]
+    documents = [json_rows(*group) if group else None for group in groups]
+    if writes.canvas:
+        cursor.execute(_CALL_IN_CANVAS, [*documents, writes.canvas])
+    else:
+        cursor.execute(_CALL, documents)
+    return bool(cursor.fetchone() == (True,))
+
+
+# Large commits
+
+_LIMIT = "SET LOCAL lock_timeout = '5s';"
+_ARE_NEW = f"""{_LIMIT}
+SELECT NOT ({_HAS_DEPENDENTS} OR EXISTS (SELECT FROM call WHERE id = ANY (ids)))
+FROM (SELECT ARRAY(SELECT json_array_elements_text(%s)) AS ids OFFSET 0) AS batch
+"""
+"""A failed INSERT would show it, too, but the server would log the statement with all values."""
+_SETTINGS = f"""{_LIMIT}
+DO $$ BEGIN
+    SET LOCAL default_toast_compression = lz4;
+EXCEPTION WHEN undefined_object OR invalid_parameter_value THEN
+    NULL;
+END $$"""
+"""The default compression takes a sixth of the time of a commit; not all servers have lz4."""
+_ELEMENTS = "json_array_elements_text(%s)"
+_READERS = {
+    bytes: f"decode({_ELEMENTS}, 'base64')",
+    float: f"{_ELEMENTS}::float8",
+    int: f"{_ELEMENTS}::bigint",
+    bool: f"{_ELEMENTS}::boolean",
+}
+"""The expression for a column that contains a value of this type; the first match applies."""
+
+
+def _send_columns(cursor: Any, writes: DeferredWrites) -> bool:
+    calls = writes.inserted["call"]
+    place = calls.columns.index("id")
+    cursor.execute(_ARE_NEW, [_array([row[place] for row in calls.rows])])
+    if not cursor.fetchone()[0]:
+        return False
+    statements = [_SETTINGS]
+    values: list[Any] = []
+    for table, group in writes.deleted.items():
+        select = _select(group, values)
+        statements.append(f"DELETE FROM {table} WHERE ({', '.join(group.columns)}) IN ({select})")
+    for table, group in writes.inserted.items():
+        select = _select(group, values)
+        statements.append(f"INSERT INTO {table} ({', '.join(group.columns)}) {select}")
+    cursor.execute(";".join(statements), values)  # statements of one message are one transaction
+    return True
+
+
+def _select(group: Rows, values: list[Any]) -> str:
+    """Return the query that yields the rows, and append its parameters to `values`."""
+    terms: list[str] = []
+    for column in zip(*group.rows, strict=True):
+        first = column[0]
+        # The first column decides the number of rows.
+        if column.count(first) == len(column) and (terms or len(column) == 1):
+            terms.append("%s")
+            values.append(first)
+        else:
+            types = set(map(type, column))
+            terms.append(next((_READERS[kind] for kind in _READERS if kind in types), _ELEMENTS))
+            values.append(_array(column))
+    return f"SELECT {', '.join(terms)}"
+
+
+def _array(column: Sequence[Any]) -> str:
+    return msgspec.json.encode(column).decode()
