@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from flowctl.model.summaries import REQUEUE, Pulse
+from flowctl.model.summaries import Overview
 from flowctl.render.basics.lines import Span
 from flowctl.render.basics.tones import Tone
-from flowctl.render.cluster.pulse import items, sifted, summary
-from flowctl.services.monitoring import pulse
+from flowctl.render.cluster.overview import items, sifted, summary
+from flowctl.services.monitoring import overview
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view import View
@@ -17,10 +17,10 @@ from flowctl.tui.core.view_history import ViewPlace
 from flowctl.tui.views.outline import MOVES, Outline
 
 
-class PulseView(View):
+class OverviewView(View):
     """Problems, load, networks, queues and hosts."""
 
-    word, also = "pulse", ("overview",)
+    word, also = "pulse", ("overview",)  # configurations of users have the first
     words = "Overview: problems and causes, load, queues, hosts"
     key = "1"
     scopes = frozenset({"object", "pick", "outline"})
@@ -36,25 +36,24 @@ class PulseView(View):
     def reader(self) -> Read:
         """Read the overview of the selected network, or of all."""
         network = self.main_screen.network
-        return lambda control: pulse.take(control, network)
+        return lambda control: overview.read(control, network)
 
     def show(self, value: Any, *, stale: bool) -> None:
         """Show the lines."""
-        assert isinstance(value, Pulse)
+        assert isinstance(value, Overview)
         staged = [(change.target.address, change.text) for change in self.main_screen.stage.all()]
-        width, cures = self.size.width, self._cures()
-        found = items(value, width, staged, cures, hosts=self._shows_hosts)
+        found = items(value, self.size.width, staged, self._requeue_key(), hosts=self._shows_hosts)
         self.outline.set_items(sifted(found, self._searched), stale=stale)
 
     @property
     def _shows_hosts(self) -> bool:
         return "hosts" in self.main_screen.cockpit.views
 
-    def _cures(self) -> dict[str, str]:
-        """Return the keys that solve problems; none in read-only mode."""
+    def _requeue_key(self) -> str:
+        """Return the key that requeues dead letters; empty in read-only mode."""
         cockpit = self.main_screen.cockpit
         key = cockpit.keymap.shown(cockpit.registry["queue.requeue"])
-        return {REQUEUE: f"{key} requeues them"} if key and not cockpit.readonly else {}
+        return "" if cockpit.readonly else key
 
     def staged_changed(self) -> None:
         """Show staged changes."""
@@ -70,9 +69,8 @@ class PulseView(View):
 
     def heading(self) -> list[Span]:
         """Show the summary."""
-        bad = any(finding.bad for finding in self.reading.value.findings)
         said = summary(self.reading.value, hosts=self._shows_hosts)
-        found = [Span(said, Tone.BAD if bad else Tone.GOOD)]
+        found = [Span(said, Tone.BAD if self.reading.value.failures else Tone.GOOD)]
         if self._searched:
             found += [Span("  /"), Span(self._searched, Tone.MATCH)]
         if self.outline.goes_on:
