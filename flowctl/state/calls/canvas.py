@@ -30,9 +30,10 @@ from flowctl.model.calls.canvas import (
 )
 from flowctl.model.calls.commits import Committed, Finished
 from flowctl.model.calls.messages import Failure, Outgoing
+from flowctl.model.calls.values import NULL, Value
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
-from flowctl.planning.canvas import Value, at, complete_child, complete_list, enter, fail_child
+from flowctl.planning.canvas import at, complete_child, complete_list, enter, fail_child
 from flowctl.planning.canvas_transaction import Arrival, CanvasChanges, Place
 from flowctl.state.calls.call_rows import write_calls
 from flowctl.state.calls.outbox import put, unsent_by_owner
@@ -86,8 +87,8 @@ class Canvases:
         changes = CanvasChanges(self._database.clock.now())
         launches = [outcome.launch for outcome in new if outcome.launch]
         for launch in launches:
-            value = Value(launch.body, launch.content_type)
-            changes.follow(launch.canvas, enter(launch.canvas.program, (), value), launch.canvas.id)
+            moves = enter(launch.canvas.program, (), launch.input)
+            changes.follow(launch.canvas, moves, launch.canvas.id)
         started = {launch.canvas.id: launch.canvas for launch in launches}
         if ended := self._created - started.keys():
             forget_canvases(self._database, sorted(ended))
@@ -145,8 +146,8 @@ class Canvases:
             if call.status is CallStatus.FINISHED:
                 if has_failed:
                     self._clear_failures(canvas, [pointer.path])
-                value = Value(step.result or b"null", step.content_type)
-                changes.follow(canvas, complete_child(canvas.program, pointer.path, value), call.id)
+                moves = complete_child(canvas.program, pointer.path, step.result or NULL)
+                changes.follow(canvas, moves, call.id)
             elif call.status in (CallStatus.FAILED, CallStatus.CANCELLED) and call.failure:
                 # A cancelled step fails its canvas; a canvas that was cancelled as a whole is already deleted.
                 moves = fail_child(canvas.program, pointer.path, call.failure)
@@ -240,7 +241,7 @@ class Canvases:
                 self._database, patterns_of(self._database, [canvas.id]), CallStatus.CANCELLED, now
             )
         close_patterns(self._database, [canvas.id], CallStatus.FINISHED, now)
-        changes.answers.append(answer_of(canvas, value.body, value.content_type))
+        changes.answers.append(answer_of(canvas, value))
         sent = CallRow.outputs + bool(canvas.exit)
         update(
             self._database, CallRow, [CallRow.id == canvas.id], size=len(value.body), outputs=sent

@@ -182,7 +182,7 @@ def _recorded_earlier(
 
 def _write_results(database: Database, outcomes: Sequence[Finished]) -> None:
     rows = [
-        (outcome.call.id, outcome.content_type, outcome.result)
+        (outcome.call.id, outcome.result.content_type, outcome.result.body)
         for outcome in outcomes
         if outcome.result is not None
     ]
