@@ -125,18 +125,18 @@ def cancelled(outgoing: Outgoing) -> Finished:
 def play(store: Store, start: Finished, *, seed: int = 0, most: int = 4) -> list[str]:
     """Work a canvas off in any order, with repeats; return the ids of the calls that ran."""
     luck = random.Random(seed)
-    waiting = list(store.traffic.conclude([start])[start.call.id])
+    waiting = list(store.traffic.recorder.commit([start]).next_steps[start.call.id])
     ran: list[str] = []
     while waiting:
         luck.shuffle(waiting)
         some, waiting = waiting[:most], waiting[most:]
         batch = [done(each) for each in some]
-        follow = store.traffic.conclude(batch)
+        follow = store.traffic.recorder.commit(batch).next_steps
         assert set(follow) == {each.call.id for each in batch}
         ran += [each.call.id for each in batch]
         if luck.random() < 0.3:
             repeat_all(store, batch)
-        store.traffic.sent(some)
+        store.traffic.outbox.mark_sent(some)
         waiting += [each for more in follow.values() for each in more]
     return ran
 
@@ -145,10 +145,12 @@ def repeat_all(store: Store, batch: Sequence[Finished]) -> None:
     """Commit the same outcomes again, as another worker would."""
     for each in batch:
         again = call(each.call.id, run_id=each.call.run_id, socket=each.call.socket, worker="late")
-        assert store.traffic.conclude([Finished(call=again, pointer=each.pointer)]) == {}
+        assert (
+            store.traffic.recorder.commit([Finished(call=again, pointer=each.pointer)]).won == set()
+        )
 
 
 def value_of(store: Store, id_: str = "root") -> Any:
     """The result of a canvas that has ended well."""
-    assert store.traffic.call(id_).status is CallStatus.FINISHED
-    return json.loads(store.traffic.result(id_).body)
+    assert store.traffic.calls.get(id_).status is CallStatus.FINISHED
+    return json.loads(store.traffic.calls.result(id_).body)

@@ -105,7 +105,7 @@ class LocalQueue:
             failure = Failure(type="malformed", message=str(error))
             yield reject(item.route, item.message, failure, self._control.clock.now())
             return
-        slots = self._control.store.traffic.arrive([came])[came.call.id]
+        slots = self._control.store.traffic.joins.arrive([came])[came.call.id]
         if slots is not None:
             complete(item, slots)
             yield self._run(runner, item)
@@ -116,7 +116,7 @@ class LocalQueue:
         if self._order.capture:  # the function may end this process
             now = self._control.clock.now()
             call = running(item.route, item.message, received_at=item.received_at, started_at=now)
-            self._control.store.traffic.begun([call])
+            self._control.store.traffic.recorder.begin([call])
         outcome = runner.run(item)
         outcome.gathers = item.gathers
         jitter = random.random()  # jitter, not a secret
@@ -127,10 +127,10 @@ class LocalQueue:
     def _commit(self, batch: list[Finished]) -> None:
         if not batch:
             return
-        more = self._control.store.traffic.conclude(batch)
+        committed = self._control.store.traffic.recorder.commit(batch)
         outgoing = [message for finished in batch for message in finished.outgoing]
-        outgoing += [message for found in more.values() for message in found]
-        self._control.store.traffic.sent(outgoing)
+        outgoing += [step for steps in committed.next_steps.values() for step in steps]
+        self._control.store.traffic.outbox.mark_sent(outgoing)
         for message in outgoing:
             if message.delay > 0:
                 heapq.heappush(

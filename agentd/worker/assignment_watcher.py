@@ -204,7 +204,9 @@ class AssignmentWatcher:
         if assignment != self._last or self._revision < 0:
             self._assign(assignment)
         if assignment and (self._last is None or assignment.outbound != self._last.outbound):
-            self._control.store.traffic.report_plugs(self._confirmation, assignment.outbound)
+            self._control.store.traffic.plug_reports.report_plugs(
+                self._confirmation, assignment.outbound
+            )
         self._last, self._revision, self._listed = assignment, revision, now
 
     def _provide(self, assignment: Assignment) -> bool:
@@ -236,15 +238,17 @@ class AssignmentWatcher:
             position, at = self._confirmed
             if position == found.position and now - at < _RENEW_INTERVAL:
                 return
-        self._control.store.traffic.confirm(found, CLAIM_LEASE.total_seconds())
+        self._control.store.traffic.confirmations.confirm(found, CLAIM_LEASE.total_seconds())
         self._confirmed = found.position, now
 
     def _follow_ends(self) -> None:
         """Read the new cancellations, and sometimes all of them, because old ones are deleted."""
         traffic, now = self._control.store.traffic, self._control.clock.monotonic()
         is_all = now - self._recalled >= RECALL_INTERVAL
-        position, ended = traffic.dropped(0 if is_all else self._dropped, self._identity.network)
-        ended += map(alone, traffic.cancels(self._identity.worker))
+        position, ended = traffic.cancels.dropped(
+            0 if is_all else self._dropped, self._identity.network
+        )
+        ended += map(alone, traffic.cancels.cancels(self._identity.worker))
         if is_all:
             self._recalled = now
         if is_all or position > self._dropped or ended:
@@ -258,11 +262,11 @@ class AssignmentWatcher:
         worker, at = self._identity.worker, self._control.clock.now()
         traffic = self._control.store.traffic
         if self._renewed:
-            traffic.renew_claims(worker, at + CLAIM_LEASE)
-            traffic.renew_calls(worker, CLAIM_LEASE.total_seconds())
+            traffic.claims.renew_claims(worker, at + CLAIM_LEASE)
+            traffic.leases.renew_calls(worker, CLAIM_LEASE.total_seconds())
         else:  # found before the first assignment, they belong to a dead worker of the same name
-            traffic.orphan_claims(worker, at)
-            traffic.release_calls(worker)
+            traffic.claims.orphan_claims(worker, at)
+            traffic.leases.release_calls(worker)
         self._renewed = now
 
 

@@ -67,8 +67,9 @@ def _do_first_uses() -> None:
     """Import the modules, analyse the types and write the SQL that a worker needs at its first call."""
     settings = load()
     with open_control(settings, is_worker=True) as control:
-        for repository in ("accounts", "events", "fleet", "flows", "held_requests", "traffic"):
+        for repository in ("accounts", "events", "fleet", "flows", "held_requests"):
             getattr(control.store, repository)
+        control.store.traffic.preload()
         control.store.prepare_decoders()
         spare.rehearse(control)
     for thread in set(threading.enumerate()) - {threading.current_thread()}:

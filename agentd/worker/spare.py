@@ -37,5 +37,5 @@ def rehearse(control: Control) -> None:
         store = control.store
         store.fleet.any_assignment()
         store.held_requests.open_request()
-        store.traffic.dropped(store.traffic.last_cancellation())
-        store.traffic.cancels("")
+        store.traffic.cancels.dropped(store.traffic.confirmations.last_cancellation())
+        store.traffic.cancels.cancels("")

@@ -72,12 +72,6 @@ class CanvasChanges:
         for move in moves:
             self._collect(canvas, move, cause)
 
-    def only_sends(self) -> bool:
-        """Return whether nothing follows but messages to further steps."""
-        return not (
-            self.nodes or self.closed or self.opened or self.arrivals or self.ended or self.broken
-        )
-
     def _collect(self, canvas: Canvas, move: Move, cause: CallId) -> None:
         if isinstance(move, Send):
             self._send(canvas, move, cause)

@@ -10,6 +10,7 @@ from datetime import datetime
 
 from msgspec import Struct, json, structs
 
+from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.inputs import StoredInput, keep
@@ -152,9 +153,7 @@ def _arrival(destination: Destination, message: Message, scatter: Gather) -> Arr
 
 
 def _call(destination: Destination, message: Message, status: CallStatus) -> Call:
-    return Call(
-        id=message.id, run_id=message.run_id, parent=message.parent, network=destination.network,
-        socket=destination.socket, plug=message.plug, argument=message.argument, status=status,
-        attempt=message.attempt, worker="", agent="", sent_at=message.sent_at, received_at=None, started_at=None,
-        finished_at=None, duration=None, outputs=0, replays=message.replays,
+    return call_of(
+        message, network=destination.network, socket=destination.socket, status=status,
+        worker="", agent="", outputs=0,
     )  # fmt: skip

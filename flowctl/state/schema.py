@@ -187,8 +187,10 @@ class Schema(Repository):
         applied = [
             self._apply(number, name) for number, name in migrations() if present < number <= last
         ]
-        if applied and (procedure := self.database.driver.words["fresh"]):
-            self.database.execute(procedure)
+        if applied and self.database.driver.has_procedures:
+            from flowctl.state.db import postgres_commit
+
+            postgres_commit.install(self.database)
         if last == wanted():
             from flowctl.state.accounts import account_sql
             from flowctl.state.db import transaction_ids
@@ -228,5 +230,10 @@ class Schema(Repository):
 def _statements(migration: str, driver: Driver) -> list[str]:
     lines = (_FOLDER / migration).read_text().splitlines()
     text = "\n".join(line for line in lines if not line.startswith("--"))
-    statements = (Template(part).substitute(driver.words) for part in text.split(";"))
+    words = driver.words | {"fresh": ""}
+    if driver.has_procedures:
+        from flowctl.state.db import postgres_commit
+
+        words["fresh"] = postgres_commit.procedure({})
+    statements = (Template(part).substitute(words) for part in text.split(";"))
     return [statement for statement in statements if statement.strip()]

@@ -136,7 +136,7 @@ class AlertMonitor:
             limit=_MAX_FAILURES, most=_MAX_FAILURES,
         )  # fmt: skip
         traffic = self._control.store.traffic
-        calls = traffic.calls(wanted)[0] if traffic.call_count(wanted) else ()
+        calls = traffic.calls.page(wanted)[0] if traffic.calls.count(wanted) else ()
         return Counter((call.network, call.socket.partition(".")[0]) for call in calls)
 
     def _schedules(

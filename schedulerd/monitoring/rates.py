@@ -58,7 +58,7 @@ class Rates:
         sockets = {(socket.network, socket.name): socket.queue for socket in model.sockets}
         found: dict[str, list[InputRate]] = {}
         for network in sorted({processor.network for processor in model.processors}):
-            for pace in self._control.store.traffic.pace(network, since):
+            for pace in self._control.store.traffic.calls.pace(network, since):
                 # Plugs of other networks, which are unknown here, send to the queue of the socket.
                 queue = plugs.get((network, pace.plug)) or sockets.get((network, pace.socket))
                 owner = (network, pace.socket.partition(".")[0])

@@ -23,8 +23,8 @@ from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import NetworkSpec, Task
 from flowctl.model.states import AgentStatus, CallStatus, DeploymentStatus, Desired, WorkerStatus
 from flowctl.recipe.changes.diff import diff
-from flowctl.state.backends.postgres_columns import MANY_CALLS
-from flowctl.state.calls.commit import CommitRepository
+from flowctl.state.calls.commit import Recorder
+from flowctl.state.db.postgres_commit import MANY_CALLS
 from flowctl.state.store import Store
 from tests import stores
 from tests.accounts import OWNER, Team
@@ -87,25 +87,25 @@ def send_canvas(store: Store) -> None:
         id_, run_id=RunId(id_), status=CallStatus.WAITING, finished_at=None, socket="pipeline",
         worker="", agent="",
     )  # fmt: skip
-    follow = store.traffic.conclude(
+    follow = store.traffic.recorder.commit(
         [Finished(call=call, launch=Launch(canvas=canvas, input=Value(b"1")))]
-    )
+    ).next_steps
     assert [out.queue for out in follow[id_]] == ["shop.parse.rows"]
-    store.traffic.sent(follow[id_])
-    store.traffic.cancel_canvas(id_)
+    store.traffic.outbox.mark_sent(follow[id_])
+    store.traffic.cancels.cancel_canvas(id_)
 
 
 def record(store: Store) -> None:
     worker, id_ = "h1.shop.parse", fresh()
-    store.traffic.lease_calls(worker, [CallId(id_)], 5)
-    store.traffic.begun([stores.call(id_, status=CallStatus.RUNNING, finished_at=None)])
+    store.traffic.leases.lease_calls(worker, [CallId(id_)], 5)
+    store.traffic.recorder.begin([stores.call(id_, status=CallStatus.RUNNING, finished_at=None)])
     out = stores.outgoing(fresh())
-    assert store.traffic.commit([stores.finished(id_, out)]) == {id_}
-    store.traffic.sent([out])
-    store.traffic.release_calls(worker)
+    assert store.traffic.recorder.commit([stores.finished(id_, out)]).won == {id_}
+    store.traffic.outbox.mark_sent([out])
+    store.traffic.leases.release_calls(worker)
     # A new repository: after the running call, the present one does not expect new calls.
     many = [stores.finished(fresh()) for _ in range(MANY_CALLS)]
-    assert len(CommitRepository(store.traffic.database).commit(many, sent=[out])) == MANY_CALLS
+    assert len(Recorder(store.traffic.calls.database).commit(many, sent=[out]).won) == MANY_CALLS
 
 
 def report(store: Store) -> None:
@@ -129,7 +129,7 @@ def lead(store: Store) -> None:
     now = store._database.clock.now()
     fire = Fire(socket="shop.parse.tick", due_at=now, call_id=CallId(fresh()))
     assert store.scheduling.fire([(fire, stores.outgoing(fire.call_id))], term=lease.term) == 1
-    store.traffic.sent(store.traffic.unsent(now + timedelta(hours=1), 9))
+    store.traffic.outbox.mark_sent(store.traffic.outbox.unsent(now + timedelta(hours=1), 9))
     store.scheduling.sample([Sample(at=now, kind="cluster", object="all", metric="x", value=1.0)])
     store.fleet.mark_agents(["h1"], AgentStatus.LOST, term=lease.term)
     store.fleet.mark_agents(["h1"], AgentStatus.RUNNING, term=lease.term)
@@ -139,7 +139,7 @@ def lead(store: Store) -> None:
     )  # fmt: skip
     store.alerts.change([alert], [], term=lease.term)
     store.alerts.change([], [alert], term=lease.term)
-    store.traffic.expire(now - timedelta(days=30), 10, with_cancellations=True)
+    store.traffic.calls.expire(now - timedelta(days=30), 10, with_cancellations=True)
     store.retention.propose({"calls": float(next(_NUMBERS))})
 
 
@@ -188,11 +188,11 @@ OPERATORS = f"operator {DEVELOPERS}"
 EVERYONE = f"viewer {OPERATORS} agent scheduler"
 ACTS: dict[Callable[[Store], object], str] = {
     lambda store: store.fleet.snapshot(): EVERYONE,
-    lambda store: store.traffic.result("seen"): EVERYONE,
+    lambda store: store.traffic.calls.result("seen"): EVERYONE,
     read_logs: EVERYONE,
     send_canvas: OPERATORS,
-    lambda store: store.traffic.cancel_run(RunId(fresh())): OPERATORS,
-    lambda store: store.traffic.reopen(["failed"]): f"{OPERATORS} agent scheduler",
+    lambda store: store.traffic.cancels.cancel_run(RunId(fresh())): OPERATORS,
+    lambda store: store.traffic.retries.reopen(["failed"]): f"{OPERATORS} agent scheduler",
     scale: f"{OPERATORS} scheduler",
     start_and_stop: OPERATORS,
     stop_agent: OPERATORS,
@@ -227,7 +227,7 @@ def shop(team: Team) -> None:
     owner.flows.save_tasks(
         "shop", "parse", [Task(processor="parse", name="rows", module="m", source="")]
     )
-    owner.traffic.commit(
+    owner.traffic.recorder.commit(
         [stores.finished("seen"), stores.finished("failed", status=CallStatus.FAILED)]
     )
 

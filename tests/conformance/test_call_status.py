@@ -77,7 +77,7 @@ def apply(control: Control, *sockets: str) -> None:
 
 
 def record(control: Control, call_id: CallId, status: CallStatus) -> None:
-    control.store.traffic.commit(
+    control.store.traffic.recorder.commit(
         [stores.finished(call_id, network="n", socket="p.work", status=status)]
     )
 

@@ -55,11 +55,13 @@ TREES: dict[str, Node] = {
 
 
 def starts(store: Store, program: Node, value: object = 5, **canvas: object) -> list[Outgoing]:
-    return list(store.traffic.conclude([launched(program, value, **canvas)])["root"])
+    return list(
+        store.traffic.recorder.commit([launched(program, value, **canvas)]).next_steps["root"]
+    )
 
 
 def conclude(store: Store, *batch: object) -> list[Outgoing]:
-    found = store.traffic.conclude(list(batch))  # type: ignore[arg-type]
+    found = store.traffic.recorder.commit(list(batch)).next_steps  # type: ignore[arg-type]
     return [each for more in found.values() for each in more]
 
 
@@ -75,14 +77,14 @@ def test_a_canvas_comes_to_what_plain_functions_would(store: Store, name: str) -
     assert value_of(store) == expected(TREES[name], 5)
     assert max(Counter(ran).values(), default=1) == 1
     assert set(rows(store).values()) == {0}
-    calls = store.traffic.run("run")
+    calls = store.traffic.calls.run("run")
     assert {call.status for call in calls} == {CallStatus.FINISHED}
-    assert store.traffic.run_count("run").is_quiet(1)
+    assert store.traffic.calls.run_count("run").is_quiet(1)
 
 
 def test_the_tree_of_calls_is_the_tree_of_patterns(store: Store) -> None:
     play(store, launched(pipeline(step("a.mark"), parallel(step("a.mark"), step("b.mark"))), 5))
-    calls = {each.id: each for each in store.traffic.run("run")}
+    calls = {each.id: each for each in store.traffic.calls.run("run")}
     inner = calls[place_id(CallId("root"), (1,))]
     assert (inner.socket, inner.parent, inner.outputs) == ("parallel", "root", 2)
     below = sorted(call.socket for call in calls.values() if call.parent == inner.id)
@@ -94,23 +96,23 @@ def test_who_launches_twice_launches_once(store: Store) -> None:
     first = starts(store, NESTED)
     again = starts(store, NESTED)
     assert [each.message.id for each in first] == [each.message.id for each in again]
-    store.traffic.sent(first)
+    store.traffic.outbox.mark_sent(first)
     assert starts(store, NESTED) == []
 
 
 def test_another_send_with_the_same_key_leaves_a_canvas_as_it_is(store: Store) -> None:
     """Its first messages are with the first sender, and their functions must run once."""
     starts(store, NESTED)
-    before = store.traffic.call("root")
+    before = store.traffic.calls.get("root")
     other = launched(NESTED, 5)
     other.call = structs.replace(other.call, sent_at=datetime.now(UTC))
-    assert store.traffic.conclude([other]) == {}
-    assert store.traffic.call("root") == before
+    assert store.traffic.recorder.commit([other]).won == set()
+    assert store.traffic.calls.get("root") == before
 
 
 def test_a_canvas_that_ended_does_not_begin_again(store: Store) -> None:
     play(store, launched(pipeline(step("a.mark")), 5))
-    assert store.traffic.conclude([launched(pipeline(step("b.mark")), 5)]) == {}
+    assert store.traffic.recorder.commit([launched(pipeline(step("b.mark")), 5)]).won == set()
     assert value_of(store) == ["a", 5]
 
 
@@ -118,8 +120,10 @@ def test_a_lost_answer_is_given_again(store: Store) -> None:
     """The same batch commits twice where the answer of the first commit was lost."""
     (first,) = starts(store, pipeline(step("a.mark"), step("b.mark")))
     item = done(first)
-    assert store.traffic.conclude([item]) == store.traffic.conclude([item]) != {}
-    (second,) = store.traffic.finished([item.call.id])[item.call.id].outgoing
+    committed = store.traffic.recorder.commit([item])
+    assert committed.won
+    assert store.traffic.recorder.commit([item]) == committed
+    (second,) = store.traffic.recorder.known([item.call.id])[item.call.id].outgoing
     assert conclude(store, done(second)) == []
     assert value_of(store) == ["b", ["a", 5]]
 
@@ -131,7 +135,7 @@ def test_what_a_step_sends_itself_is_not_sent_twice(store: Store) -> None:
     again.outgoing, again.result = (outgoing(first.message.id, attempt=2),), None
     assert conclude(store, again) == []
     assert conclude(store, again) == []
-    store.traffic.sent(again.outgoing)
+    store.traffic.outbox.mark_sent(again.outgoing)
     dead = broken(first)
     dead.outgoing = (outgoing(first.message.id, "shop.a.mark.dead", reason="it failed"),)
     assert conclude(store, dead) == []
@@ -155,14 +159,14 @@ def test_a_wide_funnel_whose_branches_end_at_the_same_time(store: Store) -> None
 def test_a_branch_that_fails_fails_the_canvas_and_says_which(store: Store) -> None:
     good, bad = starts(store, parallel(step("a.mark"), pipeline(step("b.mark"), step("b.mark"))))
     conclude(store, broken(bad))
-    root = store.traffic.call("root")
+    root = store.traffic.calls.get("root")
     assert root.status is CallStatus.FAILED
     assert root.failure
     assert root.failure.message == "parallel[1].pipeline[0] (b.mark): bad row"
     assert root.failure.traceback == BAD.traceback
     conclude(store, done(good))
-    assert store.traffic.call(good.message.id).status is CallStatus.FINISHED
-    assert store.traffic.run_count("run").is_quiet(1)
+    assert store.traffic.calls.get(good.message.id).status is CallStatus.FINISHED
+    assert store.traffic.calls.run_count("run").is_quiet(1)
 
 
 def test_a_branch_that_is_sent_again_lets_the_canvas_end_well(store: Store) -> None:
@@ -170,11 +174,11 @@ def test_a_branch_that_is_sent_again_lets_the_canvas_end_well(store: Store) -> N
     good, bad, worse = starts(store, tree)
     conclude(store, broken(bad), broken(worse))
     conclude(store, done(good))
-    store.traffic.reopen([bad.message.id])
-    assert store.traffic.call("root").status is CallStatus.FAILED
+    store.traffic.retries.reopen([bad.message.id])
+    assert store.traffic.calls.get("root").status is CallStatus.FAILED
     conclude(store, done(bad))
-    store.traffic.reopen([worse.message.id])
-    root = store.traffic.call("root")
+    store.traffic.retries.reopen([worse.message.id])
+    root = store.traffic.calls.get("root")
     assert (root.status, root.failure, root.finished_at) == (CallStatus.WAITING, None, None)
     conclude(store, done(worse))
     assert value_of(store) == expected(tree, 5)
@@ -190,21 +194,21 @@ def test_the_patterns_around_a_failure_wait_for_nothing_until_it_is_sent_again(
 
     def statuses() -> list[CallStatus]:
         places = ((0,), (0, 1), (1,))
-        return [store.traffic.call(place_id(CallId("root"), place)).status for place in places]
+        return [store.traffic.calls.get(place_id(CallId("root"), place)).status for place in places]
 
     gone, waits = CallStatus.CANCELLED, CallStatus.WAITING
     conclude(store, broken(one))
     assert statuses() == [gone, waits, waits]
     conclude(store, broken(two))
     assert statuses() == [gone, gone, waits]
-    store.traffic.reopen([two.message.id])
+    store.traffic.retries.reopen([two.message.id])
     assert statuses() == [gone, waits, waits]
-    store.traffic.reopen([one.message.id])
+    store.traffic.retries.reopen([one.message.id])
     assert statuses() == [waits, waits, waits]
     (last,) = conclude(store, done(one), done(two), done(other))
     conclude(store, done(last))
     assert value_of(store) == expected(tree, 5)
-    assert {each.status for each in store.traffic.run("run")} == {CallStatus.FINISHED}
+    assert {each.status for each in store.traffic.calls.run("run")} == {CallStatus.FINISHED}
 
 
 def test_a_result_that_no_message_can_carry_fails_the_canvas(store: Store) -> None:
@@ -212,7 +216,7 @@ def test_a_result_that_no_message_can_carry_fails_the_canvas(store: Store) -> No
     large = done(first)
     large.result = Value(b'"' + b"x" * MAX_SENT + b'"')
     assert conclude(store, large) == []
-    root = store.traffic.call("root")
+    root = store.traffic.calls.get("root")
     assert root.failure
     assert root.failure.type == "TooLarge"
     assert "pipeline[1] (b.mark): its input cannot be sent" in root.failure.message
@@ -226,7 +230,7 @@ def test_what_comes_out_too_large_for_a_plug_fails_the_canvas_and_that_is_sent_o
     large.result = Value(b'"' + b"x" * MAX_SENT + b'"')
     (told,) = conclude(store, large)
     assert b"its result cannot be sent" in told.message.body
-    root = store.traffic.call("root")
+    root = store.traffic.calls.get("root")
     assert (root.status, root.failure and root.failure.type) == (CallStatus.FAILED, "TooLarge")
 
 
@@ -234,8 +238,8 @@ def test_a_branch_that_was_sent_again_may_fail_again(store: Store) -> None:
     (bad,) = starts(store, parallel(step("a.mark")))
     for _ in range(2):
         conclude(store, broken(bad))
-        assert store.traffic.call("root").status is CallStatus.FAILED
-        store.traffic.reopen([bad.message.id])
+        assert store.traffic.calls.get("root").status is CallStatus.FAILED
+        store.traffic.retries.reopen([bad.message.id])
     conclude(store, done(bad))
     assert value_of(store) == [["a", 5]]
 
@@ -247,19 +251,19 @@ def test_a_failure_that_is_kept_stands_in_the_place_of_its_branch(store: Store) 
     assert first.message.canvas.endswith("?")
     one, two = conclude(store, done(first))
     conclude(store, broken(one), broken(two))
-    assert store.traffic.call("root").status is CallStatus.WAITING
+    assert store.traffic.calls.get("root").status is CallStatus.WAITING
     (last,) = conclude(store, done(good))
     conclude(store, done(last))
     kept = value_of(store)[0]
     assert kept[0] == ["a", 5]
     assert (kept[1]["type"], kept[1]["message"]) == ("ValueError", "bad row")
-    calls, _ = store.traffic.calls(CallFilter(status=(CallStatus.WAITING,)))
+    calls, _ = store.traffic.calls.page(CallFilter(status=(CallStatus.WAITING,)))
     assert calls == []
 
 
 def test_what_is_no_list_cannot_be_cut(store: Store) -> None:
     assert starts(store, segment(step(), 2), {"no": "list"}) == []
-    root = store.traffic.call("root")
+    root = store.traffic.calls.get("root")
     assert root.failure
     assert (root.failure.type, root.status) == ("segment", CallStatus.FAILED)
     assert root.failure.message == "only a list can be divided into chunks"
@@ -267,18 +271,18 @@ def test_what_is_no_list_cannot_be_cut(store: Store) -> None:
 
 def test_cancelling_ends_a_canvas_and_says_so_to_the_workers(store: Store) -> None:
     _, waits = starts(store, parallel(pipeline(step("a.mark")), step("b.mark")))
-    assert store.traffic.cancel_canvas(CallId("root"))
-    assert not store.traffic.cancel_canvas(CallId("root"))
-    assert store.traffic.dropped(0)[1] == ["root"]
-    assert store.traffic.call("root").status is CallStatus.CANCELLED
+    assert store.traffic.cancels.cancel_canvas(CallId("root"))
+    assert not store.traffic.cancels.cancel_canvas(CallId("root"))
+    assert store.traffic.cancels.dropped(0)[1] == ["root"]
+    assert store.traffic.calls.get("root").status is CallStatus.CANCELLED
     assert conclude(store, done(waits)) == []
-    assert store.traffic.call("root").status is CallStatus.CANCELLED
+    assert store.traffic.calls.get("root").status is CallStatus.CANCELLED
 
 
 def test_a_step_that_is_cancelled_by_itself_fails_the_canvas(store: Store) -> None:
     one, _ = starts(store, parallel(step("a.mark"), step("b.mark")))
     assert conclude(store, cancelled(one)) == []
-    root = store.traffic.call("root")
+    root = store.traffic.calls.get("root")
     assert root.failure
     assert (root.status, root.failure.type) == (CallStatus.FAILED, "cancelled")
     assert root.failure.message == "parallel[0] (a.mark): a person cancelled it"
@@ -286,8 +290,8 @@ def test_a_step_that_is_cancelled_by_itself_fails_the_canvas(store: Store) -> No
 
 def test_a_canvas_that_is_a_step_tells_the_outer_one_that_it_was_cancelled(store: Store) -> None:
     starts(store, pipeline(step("a.mark")), exit="shop.flow.complete", outer="up:3")
-    assert store.traffic.cancel_canvas(CallId("root"))
-    unsent = store.traffic.unsent(datetime.max.replace(tzinfo=UTC), 10)
+    assert store.traffic.cancels.cancel_canvas(CallId("root"))
+    unsent = store.traffic.outbox.unsent(datetime.max.replace(tzinfo=UTC), 10)
     [told] = [each for each in unsent if each.queue == "shop.flow.complete"]
     assert told.message.canvas == "up:3"
     assert json.loads(told.message.body)["type"] == "cancelled"
@@ -298,14 +302,14 @@ def test_canvases_within_a_canvas_end_with_it(store: Store) -> None:
     (first,) = starts(store, pipeline(step("a.start")))
     inner = launched(pipeline(step("b.mark")), 1, first.message.id)
     inner.call = structs.replace(inner.call, parent=first.message.parent)
-    store.traffic.conclude([inner])
-    store.traffic.conclude([launched(pipeline(step("a.mark")), 1, "other")])
-    assert store.traffic.cancel_canvas(CallId("root"))
-    place, ended = store.traffic.dropped(0)
+    store.traffic.recorder.commit([inner])
+    store.traffic.recorder.commit([launched(pipeline(step("a.mark")), 1, "other")])
+    assert store.traffic.cancels.cancel_canvas(CallId("root"))
+    place, ended = store.traffic.cancels.dropped(0)
     assert ended == ["root", first.message.id]
-    assert store.traffic.dropped(place) == (place, [])
-    assert store.traffic.call(first.message.id).status is CallStatus.CANCELLED
-    assert store.traffic.call("other").status is CallStatus.WAITING
+    assert store.traffic.cancels.dropped(place) == (place, [])
+    assert store.traffic.calls.get(first.message.id).status is CallStatus.CANCELLED
+    assert store.traffic.calls.get("other").status is CallStatus.WAITING
     assert [row["id"] for row in store.dump()["canvas"]] == ["other"]
 
 
@@ -326,8 +330,8 @@ def test_a_canvas_in_a_recipe_tells_of_its_failure_once(store: Store) -> None:
 def test_what_is_left_of_a_failed_canvas_goes_with_its_record(store: Store) -> None:
     (bad,) = starts(store, pipeline(pipeline(step("a.mark"))))
     conclude(store, broken(bad))
-    store.traffic.delete_calls(CallFilter(run_id="run"))
-    assert store.traffic.run("run") == []
+    store.traffic.calls.delete(CallFilter(run_id="run"))
+    assert store.traffic.calls.run("run") == []
     assert set(rows(store).values()) == {0}
 
 
@@ -336,7 +340,9 @@ def test_the_lock_is_the_canvas(store: Store) -> None:
     trees = {
         f"root{n}": funnel(step("a.mark"), step("b.mark"), final=step("c.list")) for n in "xyz"
     }
-    found = store.traffic.conclude([launched(tree, 1, id_) for id_, tree in trees.items()])
+    found = store.traffic.recorder.commit(
+        [launched(tree, 1, id_) for id_, tree in trees.items()]
+    ).next_steps
     finals = conclude(store, *(done(each) for more in found.values() for each in more))
     assert len(finals) == 3
     conclude(store, *map(done, finals))

@@ -13,8 +13,8 @@ from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
-from flowctl.state.backends import postgres_columns
-from flowctl.state.backends.postgres_columns import MANY_BYTES, MANY_CALLS
+from flowctl.state.db import postgres_commit
+from flowctl.state.db.postgres_commit import MANY_BYTES, MANY_CALLS
 from flowctl.state.store import Store
 from tests import stores
 from tests.stores import NOON, call, finished, message, outgoing
@@ -48,7 +48,11 @@ def varied() -> list[Finished]:
 
 def recorded(store: Store, batch: Sequence[Finished]) -> list[Any]:
     ids, traffic = [each.call.id for each in batch], store.traffic
-    return [traffic.outcomes(ids), list(map(traffic.input, ids)), traffic.finished(ids)]
+    return [
+        traffic.calls.outcomes(ids),
+        list(map(traffic.calls.input, ids)),
+        traffic.recorder.known(ids),
+    ]
 
 
 @pytest.mark.parametrize(
@@ -59,58 +63,60 @@ def recorded(store: Store, batch: Sequence[Finished]) -> list[Any]:
 def test_it_records_what_small_commits_record(
     store: Store, batch: list[Finished], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    assert store.traffic.commit(batch) == {each.call.id for each in batch}
+    assert store.traffic.recorder.commit(batch).won == {each.call.id for each in batch}
     together = recorded(store, batch)
     stores.empty(store)
-    monkeypatch.setattr(postgres_columns, "MANY_BYTES", 2 * MANY_BYTES)
+    monkeypatch.setattr(postgres_commit, "MANY_BYTES", 2 * MANY_BYTES)
     for each in batch:
-        store.traffic.commit([each])
+        store.traffic.recorder.commit([each])
     assert together == recorded(store, batch)
     assert len(together[0]) == len(batch)
 
 
 def test_sent_messages_leave_the_outbox(store: Store) -> None:
     sent, unsent = [outgoing("o1"), outgoing("o2")], outgoing("o3")
-    store.traffic.commit([finished("first", *sent, unsent)])
-    store.traffic.commit(alike(), sent=sent)
-    assert store.traffic.finished(["first"])[CallId("first")].outgoing == (unsent,)
+    store.traffic.recorder.commit([finished("first", *sent, unsent)])
+    store.traffic.recorder.commit(alike(), sent=sent)
+    assert store.traffic.recorder.known(["first"])[CallId("first")].outgoing == (unsent,)
 
 
 @pytest.mark.parametrize("is_late", [False, True], ids=["before", "after the check"])
 def test_the_first_writer_of_a_call_wins(
     store: Store, monkeypatch: pytest.MonkeyPatch, *, is_late: bool
 ) -> None:
-    store.traffic.commit([finished("c007", result=b"7", worker="another")])
+    store.traffic.recorder.commit([finished("c007", result=b"7", worker="another")])
     if is_late:
-        monkeypatch.setattr(postgres_columns, "_IS_FRESH", "SELECT %s <> ''")
-    assert store.traffic.commit(alike()) == {each.call.id for each in alike()} - {"c007"}
-    assert store.traffic.result("c007").body == b"7"
+        monkeypatch.setattr(postgres_commit, "_ARE_NEW", "SELECT %s <> ''")
+    assert store.traffic.recorder.commit(alike()).won == {each.call.id for each in alike()} - {
+        "c007"
+    }
+    assert store.traffic.calls.result("c007").body == b"7"
 
 
 def test_it_closes_running_calls(store: Store) -> None:
-    store.traffic.begun([call("c007", status=CallStatus.RUNNING, finished_at=None)])
-    assert len(store.traffic.commit(alike())) == MANY_CALLS
-    assert store.traffic.call("c007").status is CallStatus.FINISHED
+    store.traffic.recorder.begin([call("c007", status=CallStatus.RUNNING, finished_at=None)])
+    assert len(store.traffic.recorder.commit(alike()).won) == MANY_CALLS
+    assert store.traffic.calls.get("c007").status is CallStatus.FINISHED
 
 
 def test_it_deletes_claims(store: Store) -> None:
     id_ = CallId("c007")
     claim = Claim(call_id=id_, queue="q", message=message(id_), worker="w", expires_at=NOON)
-    store.traffic.claim([claim])
-    store.traffic.commit(alike())
-    assert store.traffic.expired_claims(NOON + timedelta(days=1), 10) == []
+    store.traffic.claims.claim([claim])
+    store.traffic.recorder.commit(alike())
+    assert store.traffic.claims.expired_claims(NOON + timedelta(days=1), 10) == []
 
 
 def test_nothing_is_recorded_if_a_later_statement_fails(store: Store, state_url: str) -> None:
     batch = alike()
     batch[7].result = Value(b"1", "\0" if state_url.startswith("postgres") else "\ud800")
     with pytest.raises(InvalidInput):
-        store.traffic.commit(batch)
-    assert store.traffic.outcomes([each.call.id for each in batch]) == []
+        store.traffic.recorder.commit(batch)
+    assert store.traffic.calls.outcomes([each.call.id for each in batch]) == []
 
 
 def test_a_server_without_lz4_records_it(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
-    settings = postgres_columns._SETTINGS
+    settings = postgres_commit._SETTINGS
     for number, word in enumerate(("lz4", "default_toast_compression")):
-        monkeypatch.setattr(postgres_columns, "_SETTINGS", settings.replace(word, "unknown"))
-        assert store.traffic.commit([finished(f"c{number}", result=b"1" * MANY_BYTES)])
+        monkeypatch.setattr(postgres_commit, "_SETTINGS", settings.replace(word, "unknown"))
+        assert store.traffic.recorder.commit([finished(f"c{number}", result=b"1" * MANY_BYTES)]).won

@@ -8,7 +8,7 @@ from tests.stores import call, finished, ids
 
 
 def test_those_that_ended_come_with_what_they_returned(store: Store) -> None:
-    store.traffic.commit(
+    store.traffic.recorder.commit(
         [
             finished("c1", result=b"[1]"),
             finished("c2", result=None, status=CallStatus.FAILED),
@@ -16,11 +16,13 @@ def test_those_that_ended_come_with_what_they_returned(store: Store) -> None:
             finished("c4", result=b"4"),
         ]
     )
-    found = {call.id: result for call, result in store.traffic.outcomes(["c1", "c2", "c3", "no"])}
+    found = {
+        call.id: result for call, result in store.traffic.calls.outcomes(["c1", "c2", "c3", "no"])
+    }
     assert sorted(found) == ["c1", "c2"]
     assert found["c2"] is None
-    assert found["c1"] == store.traffic.result("c1")
-    assert store.traffic.outcomes([]) == []
+    assert found["c1"] == store.traffic.calls.result("c1")
+    assert store.traffic.calls.outcomes([]) == []
 
 
 def test_what_a_call_was_given_is_kept_with_it(store: Store) -> None:
@@ -30,23 +32,23 @@ def test_what_a_call_was_given_is_kept_with_it(store: Store) -> None:
     odd.given = keep(Value(b"\x00\xff", "application/octet-stream"))
     large = finished("c3")
     large.given = keep(Value(b"x" * (MAX_RECORDED_INPUT + 1), "text/plain"))
-    store.traffic.commit([made, odd, large])
-    assert store.traffic.input("c1") == Value(
+    store.traffic.recorder.commit([made, odd, large])
+    assert store.traffic.calls.input("c1") == Value(
         content_type="application/json", body=b'{"a": "\\u0000 \xc3\xa9"}'
     )
-    assert store.traffic.input("c2") == Value(
+    assert store.traffic.calls.input("c2") == Value(
         content_type="application/octet-stream", body=b"\x00\xff"
     )
-    assert store.traffic.input("c3") is None
-    assert store.traffic.input("nobody") is None
-    assert ids(store.traffic.replays(["c1", "c3"])) == ["c2"]
-    assert store.traffic.call("c2").replays == "c1"
+    assert store.traffic.calls.input("c3") is None
+    assert store.traffic.calls.input("nobody") is None
+    assert ids(store.traffic.calls.replays(["c1", "c3"])) == ["c2"]
+    assert store.traffic.calls.get("c2").replays == "c1"
 
 
 def test_what_runs_has_no_input_yet_and_gets_it_with_its_outcome(store: Store) -> None:
-    store.traffic.begun([call("c1", status=CallStatus.RUNNING, finished_at=None)])
-    assert store.traffic.input("c1") is None
+    store.traffic.recorder.begin([call("c1", status=CallStatus.RUNNING, finished_at=None)])
+    assert store.traffic.calls.input("c1") is None
     made = finished("c1")
     made.given = keep(Value(b"7"))
-    store.traffic.commit([made])
-    assert store.traffic.input("c1") == Value(content_type="application/json", body=b"7")
+    store.traffic.recorder.commit([made])
+    assert store.traffic.calls.input("c1") == Value(content_type="application/json", body=b"7")

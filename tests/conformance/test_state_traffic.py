@@ -29,7 +29,7 @@ def event(call_id: str, action: str) -> Event:
 
 def unsent(store: Store) -> list[tuple[str, int]]:
     return sorted(
-        (each.message.id, each.message.attempt) for each in store.traffic.unsent(LATER, 99)
+        (each.message.id, each.message.attempt) for each in store.traffic.outbox.unsent(LATER, 99)
     )
 
 
@@ -44,30 +44,32 @@ def test_a_commit_keeps_everything_of_a_call(store: Store) -> None:
         outgoing=(outgoing("d1"),),
         events=(event("c1", "received"), event("c1", "postrun")),
     )
-    assert store.traffic.commit([item]) == {"c1"}
-    assert store.traffic.call("c1") == kept
-    result = store.traffic.result("c1")
+    assert store.traffic.recorder.commit([item]).won == {"c1"}
+    assert store.traffic.calls.get("c1") == kept
+    result = store.traffic.calls.result("c1")
     assert (result.body, result.content_type) == (b"\x00\xff1", "application/octet-stream")
-    assert store.traffic.unsent(LATER, 9) == [outgoing("d1")]
+    assert store.traffic.outbox.unsent(LATER, 9) == [outgoing("d1")]
     told = store.events.list(kind="call", object="c1")
     assert [each.action for each in told] == ["received", "postrun"]
-    assert store.traffic.call("c1").received_at == NOON
+    assert store.traffic.calls.get("c1").received_at == NOON
 
 
 def test_a_count_may_be_bounded(store: Store) -> None:
-    store.traffic.commit([finished(f"c{number}") for number in range(7)])
+    store.traffic.recorder.commit([finished(f"c{number}") for number in range(7)])
     for most, count in ((None, 7), (3, 4), (6, 7), (7, 7), (9, 7), (0, 1)):
-        page, seen = store.traffic.calls(CallFilter(network="shop", limit=2, most=most))
+        page, seen = store.traffic.calls.page(CallFilter(network="shop", limit=2, most=most))
         assert (len(page), seen) == (2, count)
 
 
 def test_the_first_outcome_stays(store: Store) -> None:
-    assert store.traffic.commit([finished("c1", outgoing("d1"), result=b"1")]) == {"c1"}
+    assert store.traffic.recorder.commit([finished("c1", outgoing("d1"), result=b"1")]).won == {
+        "c1"
+    }
     later = finished("c1", outgoing("d2"), result=b"2", worker="late", status=CallStatus.FAILED)
     later.events = (event("c1", "failed"),)
-    assert store.traffic.commit([later, finished("c2")]) == {"c2"}
-    assert store.traffic.result("c1").body == b"1"
-    assert store.traffic.call("c1").status is CallStatus.FINISHED
+    assert store.traffic.recorder.commit([later, finished("c2")]).won == {"c2"}
+    assert store.traffic.calls.result("c1").body == b"1"
+    assert store.traffic.calls.get("c1").status is CallStatus.FINISHED
     assert unsent(store) == [("d1", 1)]
     assert store.events.list(object="c1") == []
 
@@ -75,23 +77,29 @@ def test_the_first_outcome_stays(store: Store) -> None:
 def test_committing_the_same_batch_again_is_no_loss(store: Store) -> None:
     item = finished("c1", outgoing("d1"))
     item.events = (event("c1", "postrun"),)
-    assert store.traffic.commit([item]) == store.traffic.commit([item]) == {"c1"}
+    assert (
+        store.traffic.recorder.commit([item]).won
+        == store.traffic.recorder.commit([item]).won
+        == {"c1"}
+    )
     assert unsent(store) == [("d1", 1)]
     assert len(store.events.list(object="c1")) == 1
 
 
 def test_one_batch_may_hold_a_call_twice(store: Store) -> None:
-    won = store.traffic.commit([finished("c1", result=b"1"), finished("c1", result=b"2")])
+    won = store.traffic.recorder.commit(
+        [finished("c1", result=b"1"), finished("c1", result=b"2")]
+    ).won
     assert won == {"c1"}
-    assert store.traffic.result("c1").body == b"1"
+    assert store.traffic.calls.result("c1").body == b"1"
 
 
 def test_an_empty_commit_only_forgets_what_was_sent(store: Store) -> None:
-    store.traffic.commit([finished("c1", outgoing("d1"), outgoing("d2"), outgoing("d3"))])
+    store.traffic.recorder.commit([finished("c1", outgoing("d1"), outgoing("d2"), outgoing("d3"))])
     others = [outgoing("d2", attempt=2), outgoing("d3", "elsewhere")]
-    assert store.traffic.commit([], sent=[outgoing("d1"), *others]) == set()
+    assert store.traffic.recorder.commit([], sent=[outgoing("d1"), *others]).won == set()
     assert unsent(store) == [("d2", 1), ("d3", 1)]
-    store.traffic.sent([outgoing("d2"), outgoing("d3"), outgoing("none")])
+    store.traffic.outbox.mark_sent([outgoing("d2"), outgoing("d3"), outgoing("none")])
     assert unsent(store) == []
 
 
@@ -100,9 +108,9 @@ def test_an_empty_commit_only_forgets_what_was_sent(store: Store) -> None:
     [CallStatus.RECEIVED, CallStatus.RUNNING, CallStatus.RETRYING, CallStatus.WAITING],
 )
 def test_an_open_call_is_overwritten(store: Store, status: CallStatus) -> None:
-    store.traffic.begun([call("c1", status=status, worker="before")])
-    assert store.traffic.commit([finished("c1")]) == {"c1"}
-    assert store.traffic.call("c1").worker != "before"
+    store.traffic.recorder.begin([call("c1", status=status, worker="before")])
+    assert store.traffic.recorder.commit([finished("c1")]).won == {"c1"}
+    assert store.traffic.calls.get("c1").worker != "before"
 
 
 @pytest.mark.parametrize(
@@ -110,38 +118,38 @@ def test_an_open_call_is_overwritten(store: Store, status: CallStatus) -> None:
     [CallStatus.FINISHED, CallStatus.FAILED, CallStatus.CANCELLED, CallStatus.JOINED],
 )
 def test_a_terminal_call_is_not(store: Store, status: CallStatus) -> None:
-    store.traffic.commit([finished("c1", status=status, worker="before")])
-    store.traffic.begun([call("c1", status=CallStatus.RUNNING)])
-    assert store.traffic.commit([finished("c1")]) == set()
-    assert store.traffic.call("c1").status is status
+    store.traffic.recorder.commit([finished("c1", status=status, worker="before")])
+    store.traffic.recorder.begin([call("c1", status=CallStatus.RUNNING)])
+    assert store.traffic.recorder.commit([finished("c1")]).won == set()
+    assert store.traffic.calls.get("c1").status is status
 
 
 def test_a_retry_is_the_message_itself(store: Store) -> None:
     again = outgoing("c1", "shop.parse.rows", attempt=2)
     retry = finished("c1", again, result=None, status=CallStatus.RETRYING)
-    assert store.traffic.commit([retry]) == {"c1"}
-    assert store.traffic.unsent(LATER, 9) == [again]
+    assert store.traffic.recorder.commit([retry]).won == {"c1"}
+    assert store.traffic.outbox.unsent(LATER, 9) == [again]
     known = Known(status=CallStatus.RETRYING, attempt=1, outgoing=(again,))
-    assert store.traffic.finished(["c1"]) == {"c1": known}
-    store.traffic.commit([finished("c1", attempt=2)], sent=[again])
-    assert store.traffic.call("c1").attempt == 2
+    assert store.traffic.recorder.known(["c1"]) == {"c1": known}
+    store.traffic.recorder.commit([finished("c1", attempt=2)], sent=[again])
+    assert store.traffic.calls.get("c1").attempt == 2
     with pytest.raises(NotFound):
-        store.traffic.result("c2")
+        store.traffic.calls.result("c2")
 
 
 def test_a_late_retry_does_not_undo_a_later_attempt(store: Store) -> None:
-    store.traffic.begun([call("c1", status=CallStatus.RUNNING, attempt=3)])
+    store.traffic.recorder.begin([call("c1", status=CallStatus.RUNNING, attempt=3)])
     late = finished("c1", outgoing("c1", attempt=2), status=CallStatus.RETRYING, attempt=1)
-    assert store.traffic.commit([late]) == set()
-    assert store.traffic.call("c1").attempt == 3
+    assert store.traffic.recorder.commit([late]).won == set()
+    assert store.traffic.calls.get("c1").attempt == 3
     assert unsent(store) == []
 
 
 def test_the_outbox_of_one_attempt_does_not_hide_another(store: Store) -> None:
-    store.traffic.commit([finished("p", outgoing("c1"))])
+    store.traffic.recorder.commit([finished("p", outgoing("c1"))])
     retry = finished("c1", outgoing("c1", attempt=2), status=CallStatus.RETRYING)
-    store.traffic.commit([retry], sent=[])
-    store.traffic.commit([], sent=[outgoing("c1")])
+    store.traffic.recorder.commit([retry], sent=[])
+    store.traffic.recorder.commit([], sent=[outgoing("c1")])
     assert unsent(store) == [("c1", 2)]
 
 
@@ -149,26 +157,26 @@ def test_unrecorded_calls_only_leave_their_messages(store: Store) -> None:
     item = finished("c1", outgoing("d1"))
     item.record = False
     item.events = (event("c1", "postrun"),)
-    assert store.traffic.commit([item]) == set()
+    assert store.traffic.recorder.commit([item]).won == set()
     assert unsent(store) == [("d1", 1)]
-    assert store.traffic.calls(CallFilter()) == ([], 0)
+    assert store.traffic.calls.page(CallFilter()) == ([], 0)
     assert store.events.list() == []
 
 
 def test_an_unrecorded_call_that_has_a_row_gets_its_outcome(store: Store) -> None:
-    store.traffic.begun([call("c1", status=CallStatus.RUNNING)])
+    store.traffic.recorder.begin([call("c1", status=CallStatus.RUNNING)])
     item = finished("c1")
     item.record = False
-    store.traffic.commit([item])
-    assert store.traffic.call("c1").status is CallStatus.FINISHED
+    store.traffic.recorder.commit([item])
+    assert store.traffic.calls.get("c1").status is CallStatus.FINISHED
 
 
 def test_text_that_no_database_takes_is_mended(store: Store) -> None:
     failure = Failure(type="E", message="half \ud800 pair", input={"k\ud800": ["\ud800"]})
     item = finished("c1", failure=failure, output="nul \x00 half \udfff", status=CallStatus.FAILED)
     item.events = (structs.replace(event("c1", "failed"), note="\x00\ud800"),)
-    assert store.traffic.commit([item]) == {"c1"}
-    found = store.traffic.call("c1")
+    assert store.traffic.recorder.commit([item]).won == {"c1"}
+    found = store.traffic.calls.get("c1")
     assert found.output == "nul \N{REPLACEMENT CHARACTER} half ?"
     assert found.failure is not None
     assert found.failure.message == "half ? pair"
@@ -176,17 +184,17 @@ def test_text_that_no_database_takes_is_mended(store: Store) -> None:
 
 
 def test_finished_tells_outcomes_and_what_is_unsent(store: Store) -> None:
-    store.traffic.commit([finished("c1", outgoing("d1"), outgoing("d2")), finished("c2")])
-    store.traffic.commit([finished("c3", status=CallStatus.JOINED)], sent=[outgoing("d2")])
-    store.traffic.begun([call("c4", status=CallStatus.RUNNING)])
-    known = store.traffic.finished(["c1", "c2", "c3", "c4", "c5"])
+    store.traffic.recorder.commit([finished("c1", outgoing("d1"), outgoing("d2")), finished("c2")])
+    store.traffic.recorder.commit([finished("c3", status=CallStatus.JOINED)], sent=[outgoing("d2")])
+    store.traffic.recorder.begin([call("c4", status=CallStatus.RUNNING)])
+    known = store.traffic.recorder.known(["c1", "c2", "c3", "c4", "c5"])
     assert known == {
         "c1": Known(status=CallStatus.FINISHED, attempt=1, outgoing=(outgoing("d1"),)),
         "c2": Known(status=CallStatus.FINISHED, attempt=1, outgoing=()),
         "c3": Known(status=CallStatus.JOINED, attempt=1, outgoing=()),
         "c4": Known(status=CallStatus.RUNNING, attempt=1, outgoing=()),
     }
-    assert store.traffic.finished([]) == {}
+    assert store.traffic.recorder.known([]) == {}
 
 
 def test_two_workers_race_and_one_wins(store: Store, state_url: str) -> None:
@@ -200,7 +208,7 @@ def test_two_workers_race_and_one_wins(store: Store, state_url: str) -> None:
         got: set[CallId] = set()
         for some in (names[:10], names[20:], names[10:20]):
             batch = [finished(n, outgoing(f"{n}.{worker}"), worker=worker) for n in some]
-            got |= mine.traffic.commit(batch if worker == "w1" else batch[::-1])
+            got |= mine.traffic.recorder.commit(batch if worker == "w1" else batch[::-1]).won
         won.append(got)
         mine.close()
 
@@ -214,18 +222,18 @@ def test_two_workers_race_and_one_wins(store: Store, state_url: str) -> None:
 
 
 def test_a_call_is_found_by_the_beginning_of_its_id(store: Store) -> None:
-    store.traffic.commit([finished("abc1"), finished("abd2"), finished("ab")])
-    assert store.traffic.call("abc").id == "abc1"
-    assert store.traffic.call("ab").id == "ab"
+    store.traffic.recorder.commit([finished("abc1"), finished("abd2"), finished("ab")])
+    assert store.traffic.calls.get("abc").id == "abc1"
+    assert store.traffic.calls.get("ab").id == "ab"
     with pytest.raises(InvalidInput, match="several calls"):
-        store.traffic.call("a")
+        store.traffic.calls.get("a")
     for missing in ("", "zz"):
         with pytest.raises(NotFound):
-            store.traffic.call(missing)
+            store.traffic.calls.get(missing)
 
 
 def many(store: Store) -> None:
-    store.traffic.commit(
+    store.traffic.recorder.commit(
         [
             finished(
                 f"c{n}",
@@ -240,7 +248,9 @@ def many(store: Store) -> None:
             for n in range(6)
         ]
     )
-    store.traffic.begun([call("open", status=CallStatus.RUNNING, network="stock", run_id="r9")])
+    store.traffic.recorder.begin(
+        [call("open", status=CallStatus.RUNNING, network="stock", run_id="r9")]
+    )
 
 
 @pytest.mark.parametrize(
@@ -266,73 +276,75 @@ def many(store: Store) -> None:
 )
 def test_listings(store: Store, wanted: CallFilter, found: list[str]) -> None:
     many(store)
-    calls, number = store.traffic.calls(wanted)
+    calls, number = store.traffic.calls.page(wanted)
     assert ids(calls) == found
-    assert store.traffic.call_count(wanted) == number
+    assert store.traffic.calls.count(wanted) == number
     assert {each.output for each in calls} <= {""}
 
 
 def test_a_listing_counts_all_of_its_pages(store: Store) -> None:
     many(store)
-    assert store.traffic.calls(CallFilter(limit=2))[1] == 7
-    assert store.traffic.calls(CallFilter(processor="store", limit=1, offset=1))[1] == 3
+    assert store.traffic.calls.page(CallFilter(limit=2))[1] == 7
+    assert store.traffic.calls.page(CallFilter(processor="store", limit=1, offset=1))[1] == 3
 
 
 def test_a_run_is_counted(store: Store) -> None:
-    store.traffic.commit(
+    store.traffic.recorder.commit(
         [
             finished("a", outgoing("b"), outgoing("c"), outgoing("d")),
             finished("b", status=CallStatus.FAILED),
             finished("c", status=CallStatus.JOINED),
         ]
     )
-    store.traffic.begun([call("d", status=CallStatus.RUNNING)])
-    count = store.traffic.run_count("run")
+    store.traffic.recorder.begin([call("d", status=CallStatus.RUNNING)])
+    count = store.traffic.calls.run_count("run")
     assert (count.calls, count.outputs, count.failed, count.running) == (3, 3, 1, 1)
     assert not count.is_quiet(1)
-    store.traffic.commit([finished("d")])
-    assert store.traffic.run_count("run").is_quiet(1)
-    assert store.traffic.run_count("none").calls == 0
-    assert ids(store.traffic.run("run")) == ["a", "b", "c", "d"]
+    store.traffic.recorder.commit([finished("d")])
+    assert store.traffic.calls.run_count("run").is_quiet(1)
+    assert store.traffic.calls.run_count("none").calls == 0
+    assert ids(store.traffic.calls.run("run")) == ["a", "b", "c", "d"]
 
 
 def test_the_pace_of_a_network_is_summed_by_entry(store: Store) -> None:
     over = {"socket": "parse.rows", "plug": "a-b", "duration": 0.5}
     failed = {"status": CallStatus.FAILED, "duration": None}
-    store.traffic.commit([finished("c1", **over), finished("c2", **over)])
-    store.traffic.commit([finished("c3", **over | failed), finished("c4", network="other")])
-    found = {(pace.plug, pace.status): pace for pace in store.traffic.pace("shop", NOON)}
+    store.traffic.recorder.commit([finished("c1", **over), finished("c2", **over)])
+    store.traffic.recorder.commit(
+        [finished("c3", **over | failed), finished("c4", network="other")]
+    )
+    found = {(pace.plug, pace.status): pace for pace in store.traffic.calls.pace("shop", NOON)}
     assert found["a-b", CallStatus.FINISHED].calls == 2
     assert found["a-b", CallStatus.FINISHED].seconds == pytest.approx(1.0)
     assert found["a-b", CallStatus.FAILED].seconds == 0
     assert len(found) == 2
-    assert store.traffic.pace("shop", LATER) == []
+    assert store.traffic.calls.pace("shop", LATER) == []
 
 
 def test_results_of_sockets_in_a_run(store: Store) -> None:
-    store.traffic.commit(
+    store.traffic.recorder.commit(
         [finished("a", result=b"1"), finished("b", result=None), finished("c", run_id=RunId("x"))]
     )
-    ((found, result),) = store.traffic.results_of("run", ["parse.rows", "none"])
+    ((found, result),) = store.traffic.calls.results_of("run", ["parse.rows", "none"])
     assert (found.id, result.body, result.call_id) == ("a", b"1", "a")
-    assert store.traffic.results_of("run", []) == []
+    assert store.traffic.calls.results_of("run", []) == []
 
 
 def test_deleting_calls_takes_what_hangs_on_them(store: Store) -> None:
     many(store)
     store.events.add([event("c3", "failed"), event("c4", "postrun")])
-    assert store.traffic.delete_calls(CallFilter(status=(CallStatus.FAILED,))) == 1
+    assert store.traffic.calls.delete(CallFilter(status=(CallStatus.FAILED,))) == 1
     assert [each.object for each in store.events.list(kind="call")] == ["c4"]
-    assert store.traffic.delete_calls(CallFilter(limit=1)) == 5
-    assert ids(store.traffic.calls(CallFilter())[0]) == ["open"]
+    assert store.traffic.calls.delete(CallFilter(limit=1)) == 5
+    assert ids(store.traffic.calls.page(CallFilter())[0]) == ["open"]
     assert store.dump()["result"] == []
 
 
 def test_old_calls_expire_and_open_ones_do_not(store: Store) -> None:
     many(store)
-    assert store.traffic.expire(NOON + timedelta(seconds=4), 3) == 3
-    assert store.traffic.expire(NOON + timedelta(seconds=4), 99) == 1
-    assert ids(store.traffic.calls(CallFilter())[0]) == ["c5", "c4", "open"]
+    assert store.traffic.calls.expire(NOON + timedelta(seconds=4), 3) == 3
+    assert store.traffic.calls.expire(NOON + timedelta(seconds=4), 99) == 1
+    assert ids(store.traffic.calls.page(CallFilter())[0]) == ["c5", "c4", "open"]
 
 
 def claim(id_: str, seconds: int, worker: str = "w1") -> Claim:
@@ -343,54 +355,59 @@ def claim(id_: str, seconds: int, worker: str = "w1") -> Claim:
 
 
 def test_claims_are_held_and_prolonged(store: Store) -> None:
-    store.traffic.claim([claim("a", 1), claim("b", 2, "w2")])
-    store.traffic.claim([claim("a", 3)])
-    assert store.traffic.expired_claims(NOON + timedelta(seconds=9), 9) == [
+    store.traffic.claims.claim([claim("a", 1), claim("b", 2, "w2")])
+    store.traffic.claims.claim([claim("a", 3)])
+    assert store.traffic.claims.expired_claims(NOON + timedelta(seconds=9), 9) == [
         claim("b", 2, "w2"),
         claim("a", 3),
     ]
-    assert store.traffic.expired_claims(NOON + timedelta(seconds=9), 1) == [claim("b", 2, "w2")]
-    assert store.traffic.renew_claims("w2", NOON + timedelta(seconds=20)) == 1
-    assert store.traffic.expired_claims(NOON + timedelta(seconds=9), 9) == [claim("a", 3)]
-    store.traffic.commit([finished("a")])
-    assert store.traffic.expired_claims(LATER, 9) == [claim("b", 20, "w2")]
+    assert store.traffic.claims.expired_claims(NOON + timedelta(seconds=9), 1) == [
+        claim("b", 2, "w2")
+    ]
+    assert store.traffic.claims.renew_claims("w2", NOON + timedelta(seconds=20)) == 1
+    assert store.traffic.claims.expired_claims(NOON + timedelta(seconds=9), 9) == [claim("a", 3)]
+    store.traffic.recorder.commit([finished("a")])
+    assert store.traffic.claims.expired_claims(LATER, 9) == [claim("b", 20, "w2")]
 
 
 def test_an_outcome_ends_the_claim(store: Store) -> None:
-    store.traffic.claim([claim("a", 1), claim("b", 1)])
-    store.traffic.commit([finished("a"), finished("b", status=CallStatus.RETRYING)])
-    assert store.traffic.expired_claims(LATER, 9) == []
+    store.traffic.claims.claim([claim("a", 1), claim("b", 1)])
+    store.traffic.recorder.commit([finished("a"), finished("b", status=CallStatus.RETRYING)])
+    assert store.traffic.claims.expired_claims(LATER, 9) == []
 
 
 def test_expired_claims_go_back_once(store: Store) -> None:
-    store.traffic.claim([claim("a", 1), claim("b", 1)])
-    store.traffic.commit([finished("b")])
-    back = store.traffic.reissue([claim("a", 1), claim("b", 1)])
-    assert store.traffic.reissue([claim("a", 1)]) == []
+    store.traffic.claims.claim([claim("a", 1), claim("b", 1)])
+    store.traffic.recorder.commit([finished("b")])
+    back = store.traffic.claims.reissue([claim("a", 1), claim("b", 1)])
+    assert store.traffic.claims.reissue([claim("a", 1)]) == []
     assert back == [outgoing("a", "q", attempt=2, again=True)]
-    assert store.traffic.unsent(LATER, 9) == back
+    assert store.traffic.outbox.unsent(LATER, 9) == back
 
 
 def test_a_claim_that_was_prolonged_meanwhile_is_kept(store: Store) -> None:
-    store.traffic.claim([claim("a", 1)])
-    stale = store.traffic.expired_claims(LATER, 9)
-    store.traffic.renew_claims("w1", NOON + timedelta(seconds=50))
-    assert store.traffic.reissue(stale) == []
+    store.traffic.claims.claim([claim("a", 1)])
+    stale = store.traffic.claims.expired_claims(LATER, 9)
+    store.traffic.claims.renew_claims("w1", NOON + timedelta(seconds=50))
+    assert store.traffic.claims.reissue(stale) == []
     assert unsent(store) == []
 
 
 def test_unsent_begins_with_the_oldest_and_obeys_its_limit(store: Store) -> None:
     for number in range(5):
-        store.traffic.commit([finished(f"c{number}", outgoing(f"d{number}"))])
-    found = [each.message.id for each in store.traffic.unsent(LATER, 3)]
+        store.traffic.recorder.commit([finished(f"c{number}", outgoing(f"d{number}"))])
+    found = [each.message.id for each in store.traffic.outbox.unsent(LATER, 3)]
     assert found == ["d0", "d1", "d2"]
-    assert store.traffic.unsent(NOON, 3) == []
+    assert store.traffic.outbox.unsent(NOON, 3) == []
 
 
 def test_large_batches(store: Store) -> None:
     batch = [finished(f"c{n:05}", outgoing(f"d{n}"), result=b"x" * 100) for n in range(3000)]
-    assert len(store.traffic.commit(batch)) == 3000
-    assert store.traffic.commit([], sent=[outgoing(f"d{n}") for n in range(3000)]) == set()
+    assert len(store.traffic.recorder.commit(batch).won) == 3000
+    assert (
+        store.traffic.recorder.commit([], sent=[outgoing(f"d{n}") for n in range(3000)]).won
+        == set()
+    )
     assert unsent(store) == []
 
 
@@ -398,11 +415,11 @@ def test_calls_are_sorted_over_all_pages(store: Store) -> None:
     for number, seconds in enumerate((3.0, None, 1.0, 2.0, 1.0)):
         at = NOON + timedelta(seconds=number)
         one = call(f"c{number}", duration=seconds, received_at=at)
-        store.traffic.commit([Finished(call=one)])
+        store.traffic.recorder.commit([Finished(call=one)])
 
     def page(sort: str, offset: int = 0) -> list[str]:
         wanted = CallFilter(run_id="run", sort=sort, limit=3, offset=offset)
-        return ids(store.traffic.calls(wanted)[0])
+        return ids(store.traffic.calls.page(wanted)[0])
 
     assert page("duration") + page("duration", 3) == ["c2", "c4", "c3", "c0", "c1"]
     assert page("-duration") + page("-duration", 3) == ["c0", "c3", "c4", "c2", "c1"]
@@ -419,36 +436,36 @@ def test_every_worker_reads_that_a_call_was_cancelled(
     store: Store, status: CallStatus | None
 ) -> None:
     if status:
-        store.traffic.begun([call("c1", status=status)])
+        store.traffic.recorder.begin([call("c1", status=status)])
     revision = store.revision()
-    store.traffic.cancel(CallId("c1"))
-    store.traffic.cancel(CallId("c1"))
+    store.traffic.cancels.cancel(CallId("c1"))
+    store.traffic.cancels.cancel(CallId("c1"))
     assert store.revision() > revision
-    assert store.traffic.dropped(0)[1] == [alone("c1")]
-    store.traffic.commit([finished("c1", status=CallStatus.CANCELLED)])
+    assert store.traffic.cancels.dropped(0)[1] == [alone("c1")]
+    store.traffic.recorder.commit([finished("c1", status=CallStatus.CANCELLED)])
     with pytest.raises(Refused, match="is cancelled"):
-        store.traffic.cancel(CallId("c1"))
+        store.traffic.cancels.cancel(CallId("c1"))
 
 
 def test_a_cancelled_run_is_told_to_the_workers_until_it_is_forgotten(store: Store) -> None:
-    store.traffic.begun([call("c1", status=CallStatus.RUNNING)])
-    store.traffic.commit([finished("c2"), finished("other", run_id=RunId("goes on"))])
-    gone = store.traffic.cancel_run(RunId("run"))
+    store.traffic.recorder.begin([call("c1", status=CallStatus.RUNNING)])
+    store.traffic.recorder.commit([finished("c2"), finished("other", run_id=RunId("goes on"))])
+    gone = store.traffic.cancels.cancel_run(RunId("run"))
     assert (gone.calls, gone.values, gone.canvases) == (1, 0, 0)
-    assert store.traffic.cancel_run(RunId("run")) == gone
-    place, ended = store.traffic.dropped(0)
+    assert store.traffic.cancels.cancel_run(RunId("run")) == gone
+    place, ended = store.traffic.cancels.dropped(0)
     assert ended == ["run"]
-    assert store.traffic.dropped(place)[1] == []
-    assert store.traffic.are_dropped(["goes on", "run"]) == {"run"}
-    assert store.traffic.call("c2").status is CallStatus.FINISHED
-    assert store.traffic.forget_dropped(NOON) == 0
-    assert store.traffic.forget_dropped(datetime.max.replace(tzinfo=UTC)) == 1
-    assert store.traffic.are_dropped(["run"]) == set()
+    assert store.traffic.cancels.dropped(place)[1] == []
+    assert store.traffic.cancels.are_dropped(["goes on", "run"]) == {"run"}
+    assert store.traffic.calls.get("c2").status is CallStatus.FINISHED
+    assert store.traffic.cancels.forget_dropped(NOON) == 0
+    assert store.traffic.cancels.forget_dropped(datetime.max.replace(tzinfo=UTC)) == 1
+    assert store.traffic.cancels.are_dropped(["run"]) == set()
 
 
 def test_claims_of_a_dead_worker_are_nobodys(store: Store) -> None:
-    store.traffic.claim([claim("a", 50), claim("b", 50, "w2")])
-    assert store.traffic.orphan_claims("w1", NOON) == 1
-    (found,) = store.traffic.expired_claims(NOON + timedelta(seconds=1), 9)
+    store.traffic.claims.claim([claim("a", 50), claim("b", 50, "w2")])
+    assert store.traffic.claims.orphan_claims("w1", NOON) == 1
+    (found,) = store.traffic.claims.expired_claims(NOON + timedelta(seconds=1), 9)
     assert (found.call_id, found.worker) == ("a", "")
-    assert store.traffic.renew_claims("w1", LATER) == 0
+    assert store.traffic.claims.renew_claims("w1", LATER) == 0

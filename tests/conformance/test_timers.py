@@ -87,7 +87,7 @@ def test_due_messages_are_published_in_order_and_others_wait(
     assert YEAR - 60 < dispatcher.run() < YEAR
     assert YEAR - 60 < dispatcher.run([queue]) < YEAR
     assert dispatcher.run(["other.queue"]) == float("inf")
-    assert control.store.traffic.unsent(FAR, 9) == []
+    assert control.store.traffic.outbox.unsent(FAR, 9) == []
 
 
 def test_competing_processes_fire_each_timer_once(store: Store, state_url: str) -> None:
@@ -105,17 +105,17 @@ def test_competing_processes_fire_each_timer_once(store: Store, state_url: str) 
     with ThreadPoolExecutor(3) as pool:
         fired = [call_id for some in pool.map(fire, range(3)) for call_id in some]
     assert sorted(fired) == sorted(one.message.id for one in waiting)
-    assert len(store.traffic.unsent(FAR, 999)) == 200
+    assert len(store.traffic.outbox.unsent(FAR, 999)) == 200
 
 
 def test_a_repeated_commit_does_not_set_a_fired_timer_again(store: Store) -> None:
     again = stores.outgoing("c1", delay=0.001, attempt=2)
     retry = stores.finished("c1", again, result=None, status=CallStatus.RETRYING)
-    assert store.traffic.commit([retry]) == {"c1"}
-    assert store.traffic.unsent(FAR, 9) == []
+    assert store.traffic.recorder.commit([retry]).won == {"c1"}
+    assert store.traffic.outbox.unsent(FAR, 9) == []
     until_due(store)
     assert [timer.message for timer in store.timers.fire(9)] == [again.message]
-    assert store.traffic.commit([retry]) == {"c1"}
+    assert store.traffic.recorder.commit([retry]).won == {"c1"}
     assert store.timers.seconds_left() is None
 
 
@@ -143,7 +143,7 @@ def test_timers_stay_while_the_broker_is_unavailable(control: Control) -> None:
     closed.close()
     with pytest.raises(BrokerUnavailable):
         Dispatcher(replace(control, door=LazyBroker(lambda: closed))).run()
-    assert control.store.traffic.unsent(FAR, 9) == []
+    assert control.store.traffic.outbox.unsent(FAR, 9) == []
     assert [timer.message.again for timer in control.store.timers.fire(9)] == [True]
 
 
@@ -216,12 +216,12 @@ def test_a_call_whose_retry_is_purged_ends_until_the_purge_is_undone(
 ) -> None:
     again = stores.outgoing("c1", delay=YEAR, attempt=2)
     retry = stores.finished("c1", again, result=None, status=CallStatus.RETRYING)
-    control.store.traffic.commit([retry])
+    control.store.traffic.recorder.commit([retry])
     assert queues.purge(control, SAVE) == 1
     assert calls.find(control, "c1").status is CallStatus.CANCELLED
     undo.take_back(control, undo.due(control).entries)
     assert calls.find(control, "c1").status not in TERMINAL
-    known = control.store.traffic.finished(["c1"]).get("c1")
+    known = control.store.traffic.recorder.known(["c1"]).get("c1")
     assert known is None or not known.covers(2), "a worker runs the second attempt"
 
 
@@ -283,14 +283,14 @@ def test_cancelled_timers_are_due_once_all_workers_know_of_the_cancellation(
 
     def confirm(position: int) -> None:
         worker = Confirmation(network="shop", deployment="d", worker="w", pid=1, position=position)
-        store.traffic.confirm(worker, 600)
+        store.traffic.confirmations.confirm(worker, 600)
 
     confirm(0)
-    store.traffic.cancel(CallId("single"))
-    store.traffic.cancel_run(RunId("ended"))
+    store.traffic.cancels.cancel(CallId("single"))
+    store.traffic.cancels.cancel_run(RunId("ended"))
     cancelled = CancelledTimers(control)
     assert cancelled.run(store.revision()) == 0
-    confirm(store.traffic.last_cancellation())
+    confirm(store.traffic.confirmations.last_cancellation())
     assert cancelled.run(store.revision()) == 2
     assert {timer.message.id for timer in store.timers.fire(9)} == {"single", "member"}
 
@@ -322,5 +322,5 @@ def test_a_delay_that_an_earlier_release_left_in_the_outbox_becomes_a_timer(
     database.run(lambda: insert_new(database, "outbox", *rows), Mode.WRITE)
     outbox.sweep(control, FlowCache(control), FAR, 0.0)
     assert counts(control, SAVE) == (0, 1)
-    assert control.store.traffic.unsent(FAR, 9) == []
+    assert control.store.traffic.outbox.unsent(FAR, 9) == []
     assert 540 < control.store.timers.seconds_left() <= 600

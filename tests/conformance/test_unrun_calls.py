@@ -107,9 +107,9 @@ def arrive(control: Control, message: Message) -> list[Slot] | None:
         message=message,
     )
     call = stores.call(message.id, network="n", socket="a.collect", plug=message.plug)
-    return control.store.traffic.arrive([Arrival(slot=slot, call=call, mode="gather", total=2)])[
-        message.id
-    ]
+    return control.store.traffic.joins.arrive(
+        [Arrival(slot=slot, call=call, mode="gather", total=2)]
+    )[message.id]
 
 
 def test_an_expired_message_fails_once_and_again_after_a_retry(control: Control) -> None:
@@ -223,7 +223,7 @@ def test_a_handle_follows_its_failed_call_when_it_runs_again(
     undo.undo(control)
     with pytest.raises(TimedOut):
         result(handle)
-    control.store.traffic.commit([stores.finished(ids[0])])
+    control.store.traffic.recorder.commit([stores.finished(ids[0])])
     result(handle)
     assert handle.status == "finished"
 
@@ -258,8 +258,8 @@ def test_the_key_of_a_cancelled_canvas_is_refused(control: Control) -> None:
 def test_a_message_that_returns_unnoticed_runs(control: Control) -> None:
     (call_id,) = calls.send(control, set_up(control, network()), ONE)
     queues.purge(control, WORK)
-    assert control.store.traffic.finished([call_id]) == {}
-    assert control.store.traffic.commit([stores.finished(call_id)]) == {call_id}
+    assert control.store.traffic.recorder.known([call_id]) == {}
+    assert control.store.traffic.recorder.commit([stores.finished(call_id)]).won == {call_id}
     assert end_of(control, call_id) == ("finished", "")
 
 
@@ -280,7 +280,7 @@ def test_waiting_ends_after_a_purge_that_died_before_it_recorded_the_call(
 
 def test_a_purged_duplicate_changes_nothing(control: Control) -> None:
     (call_id,) = calls.send(control, set_up(control, network()), ONE)
-    control.store.traffic.commit([stores.finished(call_id)])
+    control.store.traffic.recorder.commit([stores.finished(call_id)])
     queues.purge(control, WORK)
     assert end_of(control, call_id) == ("finished", "")
 
@@ -328,7 +328,7 @@ def test_waiting_values_follow_their_plug_and_others_are_not_used(store: Store) 
         call: Call = stores.call(argument, network="n", socket="b.work", plug=plug)
         slot = Slot(socket=WORK, key="", argument=argument, message=stores.message(argument))
         names = ("price", "weight")
-        return store.traffic.arrive(
+        return store.traffic.joins.arrive(
             [Arrival(slot=slot, call=call, mode="zip", needs=names, takes=names)]
         )[CallId(argument)]
 

@@ -119,4 +119,4 @@ def test_a_canvas_is_on_record_at_its_deadline(home: Control) -> None:
 
     with ThreadPoolExecutor(1) as pool:
         (sent,) = pool.submit(send).result(PATIENCE)
-    assert home.store.traffic.call(sent).status == "waiting"
+    assert home.store.traffic.calls.get(sent).status == "waiting"

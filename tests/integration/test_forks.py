@@ -62,7 +62,7 @@ def fork_in_c():
 fork = fork_in_c if way == "c" else os.fork
 
 def write(control, name):
-    control.store.traffic.commit([finished(name)])
+    control.store.traffic.recorder.commit([finished(name)])
     control.broker.publish([outgoing(name, queue)])
 
 """
@@ -123,7 +123,7 @@ def queue(store: Store) -> str:
 
 
 def _recorded(store: Store) -> set[str]:
-    calls, _ = store.traffic.calls(CallFilter(limit=100_000))
+    calls, _ = store.traffic.calls.page(CallFilter(limit=100_000))
     return {str(call.id) for call in calls}
 
 
@@ -272,7 +272,7 @@ def shop(store: Store, tmp_path: Path) -> Iterator[str]:
             assert isinstance(delivery, Delivery)
             message, body = delivery.message, b"[" + delivery.message.body + b"]"
             if not message.reply_to or body == b"[9]":
-                store.traffic.commit([finished(message.id, result=body)])
+                store.traffic.recorder.commit([finished(message.id, result=body)])
             if message.reply_to:
                 done = CallStatus.FINISHED
                 answer = Answer(

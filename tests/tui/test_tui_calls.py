@@ -40,7 +40,7 @@ def ran(home: Home) -> Home:
     ]
     batch[0].given = keep(Value(b'{"order": 17}'))
     batch[2].given = keep(Value(b'{"to": ""}'))
-    home.control.store.traffic.commit(batch)
+    home.control.store.traffic.recorder.commit(batch)
     flows = home.control.store.flows
     queues.declare(home.control, queues.specs_of(flows.sockets(), flows.plugs()))
     return home
@@ -130,7 +130,7 @@ def test_a_run_is_a_waterfall_and_follows_what_runs(ran: Home) -> None:
         await screen.press("t")
         await screen.until_says("─ waiting")
         now = ran.clock.now()
-        ran.control.store.traffic.commit(
+        ran.control.store.traffic.recorder.commit(
             [stores.finished(
                 f"{0xD4:032x}", network="shop", run_id=RUN, socket="mail.do", parent=SECOND,
                 status=CallStatus.RUNNING, sent_at=now, received_at=now, started_at=now,
@@ -146,7 +146,7 @@ def test_a_run_is_a_waterfall_and_follows_what_runs(ran: Home) -> None:
 
 def test_older_calls_are_read_where_one_goes_or_filters_that_far(home: Home) -> None:
     now = home.clock.now()
-    home.control.store.traffic.commit(
+    home.control.store.traffic.recorder.commit(
         [
             stores.finished(
                 f"{n:032x}", network="shop", socket="store.do" if n else "mail.do", duration=1.0,

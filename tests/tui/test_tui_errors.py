@@ -27,7 +27,7 @@ def failed(home: Home) -> Home:
         )  # fmt: skip
         made.given = keep(Value(b"[%d]" % number))
         batch.append(made)
-    home.control.store.traffic.commit(batch)
+    home.control.store.traffic.recorder.commit(batch)
     home.control.broker.publish([stores.outgoing(f"{77:032x}", "shop.mail.do.dead")])
     return home
 

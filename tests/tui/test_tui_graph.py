@@ -354,7 +354,7 @@ def test_the_path_of_a_run_follows_its_hops(home: Home) -> None:
         )
         for number, (name, plug) in enumerate([("parse", ""), ("store", "parse.do-store.do")])
     ]  # fmt: skip
-    home.control.store.traffic.commit(sent)
+    home.control.store.traffic.recorder.commit(sent)
 
     async def act(screen: Screen) -> None:
         await screen.type(":path call/" + "0" * 32)

@@ -80,7 +80,7 @@ def _more(control: Control) -> None:
         processors.scale(control.acting("cli", "flowctl scale"), "shop/parse", amount)
     stores.beat(control.store, "h4", status=AgentStatus.LOST)
     running = stores.call("a" * 32, network="shop", status=CallStatus.RUNNING, finished_at=None)
-    control.store.traffic.begun([running])
+    control.store.traffic.recorder.begin([running])
     failure = Failure(type="ValueError", message="no price", traceback="")
     ended = [
         stores.finished("b" * 32, network="shop", run_id="b" * 32),
@@ -98,7 +98,7 @@ def _more(control: Control) -> None:
     ]
     for each in ended:
         each.given = keep(Value(b'{"n": 1}'))
-    control.store.traffic.commit(ended)
+    control.store.traffic.recorder.commit(ended)
     cancellations.cancel_run(control, "d" * 32)
 
 
@@ -158,7 +158,7 @@ def standing(control: Control) -> dict[str, Any]:
         "agents": {agent.name: str(agent.requested_status) for agent in store.fleet.agents()},
         "queues": {name: ready for name, ready in held.items() if ready},
         "calls": Counter(f"{call['socket']} {call['status']}" for call in recorded),
-        "cancelled": len(store.traffic.dropped(0)[1]),
+        "cancelled": len(store.traffic.cancels.dropped(0)[1]),
     }
     return cleaned(found)
 

@@ -18,6 +18,7 @@ import msgspec
 
 from agentd.worker.call.retries import next_attempt
 from flowctl.errors import TooLarge
+from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing
@@ -291,29 +292,21 @@ def _call(
     *,
     outputs: int = 0,
 ) -> Call:
-    # By position, in the order of the fields: so many keywords take three times as long.
-    return Call(
-        message.id,
-        message.run_id,
-        message.parent,
-        route.network,
-        route.socket.name,
-        message.plug,
-        message.argument,
-        status,
-        message.attempt,
-        route.worker,
-        route.agent,
-        message.sent_at,
-        received_at,
-        outcome.started_at if outcome else None,
-        outcome.finished_at if outcome else received_at,
-        outcome.duration if outcome else None,
-        outputs,
-        outcome.failure if outcome else None,
-        outcome.printed if outcome else "",
-        len(outcome.result.body) if outcome and not outcome.failure else 0,
-        message.replays,
+    return call_of(
+        message,
+        network=route.network,
+        socket=route.socket.name,
+        status=status,
+        worker=route.worker,
+        agent=route.agent,
+        received_at=received_at,
+        started_at=outcome.started_at if outcome else None,
+        finished_at=outcome.finished_at if outcome else received_at,
+        duration=outcome.duration if outcome else None,
+        outputs=outputs,
+        failure=outcome.failure if outcome else None,
+        output=outcome.printed if outcome else "",
+        size=len(outcome.result.body) if outcome and not outcome.failure else 0,
     )
 
 

@@ -7,7 +7,7 @@ result (`state/calls/canvas.py`).
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator
 from typing import Annotated, Union
 
 from msgspec import Struct
@@ -17,7 +17,6 @@ from flowctl.model.calls.messages import (
     Failure,
     Gather,
     Message,
-    Outgoing,
     RunAttributes,
     SendOptions,
     run_attributes,
@@ -203,19 +202,6 @@ class Canvas(RunAttributes, frozen=True, kw_only=True):
         """Return a message for the call that represents the canvas, or a pattern in it: the parent of its steps."""
         options = SendOptions(run_id=self.run_id, **run_attributes(self))
         return Message.first(place_id(self.id, path), NULL, options, reply_to=self.reply_to)
-
-
-class Follow(dict[CallId, tuple[Outgoing, ...]]):
-    """Recorded calls, each with the messages that its canvas sends next."""
-
-    def __init__(
-        self,
-        won: Mapping[CallId, tuple[Outgoing, ...]] | None = None,
-        answers: Iterable[tuple[Message, Answer]] = (),
-    ) -> None:
-        super().__init__(won or {})
-        self.answers = list(answers)
-        """The recipient of the outcome of a canvas."""
 
 
 class Launch(Struct, frozen=True, kw_only=True):

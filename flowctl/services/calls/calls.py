@@ -135,15 +135,15 @@ def reuse_key(
     traffic = control.store.traffic
     # Messages are accepted while the database is unavailable; workers check the key in any case.
     with suppress(StateUnavailable), within(_KEY_CHECK):
-        ended = traffic.ended(ids)
+        ended = traffic.calls.ended(ids)
         keys = [key for message in made for key in (message.run_id, alone(message.id))]
-        dropped = traffic.are_dropped(keys, network=socket.network)
+        dropped = traffic.cancels.are_dropped(keys, network=socket.network)
         cancelled = {
             message.id for message in made if dropped & {message.run_id, alone(message.id)}
         }
         unrun = {call.id for call in ended if call.is_unrun}
         if again := sorted(unrun - cancelled):
-            traffic.restore(again, sent_at=made[0].sent_at)
+            traffic.retries.restore(again, sent_at=made[0].sent_at)
         ran = {call.id: call.status for call in ended if not call.is_unrun}
         repeats = control.store.timers.delayed(socket.queue, ids).union(ran if delay else ())
         return KeyCheck(
@@ -204,13 +204,13 @@ def progress(control: Control, ids: Sequence[CallId]) -> tuple[Call | None, str]
 def _firing(control: Control, joined: Call) -> list[Call]:
     """Return the calls of the run that may have received the value of a joined one."""
     same = CallFilter(network=joined.network, socket=joined.socket, run_id=joined.run_id)
-    found, _ = control.store.traffic.calls(same)
+    found, _ = control.store.traffic.calls.page(same)
     return [call for call in found if call.status is not CallStatus.JOINED]
 
 
 def _status(control: Control, call_id: CallId) -> Call | None:
     with suppress(NotFound):
-        return control.store.traffic.call(call_id)
+        return control.store.traffic.calls.get(call_id)
     return None
 
 
@@ -277,7 +277,7 @@ def find(control: Control, name: str) -> Call:
         NotFound: there is none.
     """
     try:
-        return control.store.traffic.call(name)
+        return control.store.traffic.calls.get(name)
     except NotFound as error:
         if is_id(name):
             hint = "it may still be queued, or its record expired (see `flowctl gc --dry-run`)"
@@ -291,7 +291,7 @@ def is_dropped(control: Control, ids: Sequence[CallId], *, grace: float = 0.0) -
     They lie in their queues until a worker gets there, and then are on record as cancelled.
     """
     before = control.clock.now() - timedelta(seconds=grace) if grace else None
-    return bool(control.store.traffic.are_dropped([*ids, *map(alone, ids)], before))
+    return bool(control.store.traffic.cancels.are_dropped([*ids, *map(alone, ids)], before))
 
 
 def page(control: Control, wanted: CallFilter) -> tuple[list[Call], int]:
@@ -301,7 +301,7 @@ def page(control: Control, wanted: CallFilter) -> tuple[list[Call], int]:
         InvalidInput: they cannot be sorted as wanted; the remedy says how they can.
     """
     refuse_slow(wanted)
-    return control.store.traffic.calls(wanted)
+    return control.store.traffic.calls.page(wanted)
 
 
 def refuse_slow(wanted: CallFilter) -> None:
@@ -328,5 +328,5 @@ def run(control: Control, name: str) -> list[Call]:
     Raises:
         NotFound: there is neither such a run nor such a call.
     """
-    calls = control.store.traffic.run(RunId(name))
-    return calls or control.store.traffic.run(find(control, name).run_id)
+    calls = control.store.traffic.calls.run(RunId(name))
+    return calls or control.store.traffic.calls.run(find(control, name).run_id)

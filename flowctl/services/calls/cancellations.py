@@ -74,8 +74,8 @@ def request(control: Control, name: str) -> CallId:
     is_canvas = found is not None and found.status is CallStatus.WAITING
 
     def act() -> None:
-        if not is_canvas or not traffic.cancel_canvas(call_id):
-            traffic.cancel(call_id)
+        if not is_canvas or not traffic.cancels.cancel_canvas(call_id):
+            traffic.cancels.cancel(call_id)
 
     _recorded(control, f"call/{call_id}", [found] if found else _queued(control, name), act)
     return call_id
@@ -94,7 +94,7 @@ def request_run(control: Control, name: str) -> Cancelled:
     with suppress(*_unrecorded(name)):
         found = calls.run(control, name)
     run_id = found[0].run_id if found else RunId(name)
-    act = partial(control.store.traffic.cancel_run, run_id)
+    act = partial(control.store.traffic.cancels.cancel_run, run_id)
     return _recorded(control, f"run/{run_id}", found or _queued(control, name), act)
 
 
@@ -136,7 +136,7 @@ def _unrecorded(name: str) -> list[type[Exception]]:
 def await_workers(control: Control, requested: Sequence[CallId | Cancelled]) -> Unconfirmed:
     """Wait until no worker will start what was requested to be cancelled; return those that did not confirm it."""
     traffic, clock = control.store.traffic, SystemClock()
-    position, began = traffic.last_cancellation(), clock.monotonic()
+    position, began = traffic.confirmations.last_cancellation(), clock.monotonic()
     left, silent = list(requested), Unconfirmed()
 
     def look() -> ConditionState:
@@ -146,7 +146,7 @@ def await_workers(control: Control, requested: Sequence[CallId | Cancelled]) -> 
         if not left:
             silent = Unconfirmed()
             return ConditionState(True, "")
-        late, older = traffic.unconfirmed(position)
+        late, older = traffic.confirmations.unconfirmed(position)
         silent = Unconfirmed(tuple(late), tuple(older))
         waited = clock.monotonic() - began
         return ConditionState(not late and (not older or waited >= OLDER_PATIENCE), "")
@@ -161,7 +161,7 @@ def _has_ended(control: Control, requested: CallId | Cancelled) -> bool:
     if isinstance(requested, Cancelled):
         return False  # other calls of the run may be queued
     with suppress(NotFound):
-        return _is_over(control.store.traffic.call(requested))
+        return _is_over(control.store.traffic.calls.get(requested))
     return False
 
 
@@ -183,7 +183,7 @@ def outcome(control: Control, call_id: CallId, silent: Unconfirmed = _NONE) -> C
     """
     call: Call | None = None
     with suppress(NotFound):
-        call = control.store.traffic.call(call_id)
+        call = control.store.traffic.calls.get(call_id)
     if call and call.status in _TOO_LATE:
         raise Refused(
             f"call {call_id} of {call.socket} was not cancelled in time; status: {call.status}",

@@ -17,7 +17,6 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import (
     DEEPEST,
     Canvas,
-    Follow,
     Launch,
     Node,
     Pipeline,
@@ -26,7 +25,7 @@ from flowctl.model.calls.canvas import (
     name_of,
     nodes,
 )
-from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.commits import Committed, Finished
 from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import (
     DEFAULT_OPTIONS,
@@ -89,7 +88,7 @@ def send(
     """
     begun = prepare(control, program, payloads, options, network=network, first=first)
     start(control, begun)
-    ended = control.store.traffic.ended(begun.ids()) if options.key else []
+    ended = control.store.traffic.calls.ended(begun.ids()) if options.key else []
     if len(ended) == len(payloads) > 0 and all(
         call.status is CallStatus.CANCELLED for call in ended
     ):
@@ -136,12 +135,13 @@ def prepare(
     return Begun(tuple(made), tuple(known), expects_reply=bool(reply_to))
 
 
-def start(control: Control, begun: Begun) -> Follow:
+def start(control: Control, begun: Begun) -> Committed:
     """Send canvases; they are durable when this returns."""
     control.may_write(Right.SEND, *{item.call.network for item in begun.items})
-    follow = control.store.traffic.conclude(begun.items)
-    _publish(control, [message for more in follow.values() for message in more], begun.sockets)
-    return follow
+    committed = control.store.traffic.recorder.commit(begun.items)
+    first_steps = [step for steps in committed.next_steps.values() for step in steps]
+    _publish(control, first_steps, begun.sockets)
+    return committed
 
 
 def _launch(canvas: Canvas, value: Value, now: datetime) -> Finished:
@@ -178,7 +178,7 @@ def _publish(control: Control, outgoing: Sequence[Outgoing], known: Sequence[Soc
                 control, [socket_spec for one in known for socket_spec in queues.socket_specs(one)]
             )
             refused = _refused(control, some)
-        control.store.traffic.sent(
+        control.store.traffic.outbox.mark_sent(
             [message for message in some if message.message.id not in refused]
         )
 

@@ -20,10 +20,10 @@ def listed(control: Control, network: str = "", processor: str = "") -> list[Joi
     chosen = scope(control, network)
     known = {_place(item): item for item in control.store.flows.sockets(chosen, processor)}
     traffic = control.store.traffic
-    found = _joined(control, known, traffic.piles(chosen))
+    found = _joined(control, known, traffic.joins.piles(chosen))
     found += [
         _gather(known[gathering.socket], gathering)
-        for gathering in traffic.gatherings(chosen)
+        for gathering in traffic.joins.gatherings(chosen)
         if gathering.socket in known
     ]
     return sorted(found, key=_oldest)
@@ -32,8 +32,8 @@ def listed(control: Control, network: str = "", processor: str = "") -> list[Joi
 def of_socket(control: Control, socket: Socket) -> list[JoinRow]:
     """Return the joins of one socket, including an empty one."""
     traffic, place = control.store.traffic, _place(socket)
-    found = _joined(control, {place: socket}, traffic.piles(socket=place))
-    found += [_gather(socket, gathering) for gathering in traffic.gatherings(socket=place)]
+    found = _joined(control, {place: socket}, traffic.joins.piles(socket=place))
+    found += [_gather(socket, gathering) for gathering in traffic.joins.gatherings(socket=place)]
     if not found:
         plugs = control.store.flows.plugs(socket.network)
         if socket.spec.wait_all or _fed(socket, plugs):
@@ -56,7 +56,7 @@ def find(control: Control, name: str) -> tuple[JoinRow, list[Slot]]:
         raise NotFound(
             "join", name, near=f"{address}@{near}" if near else "", remedy="flowctl ls joins"
         )
-    return chosen[0], control.store.traffic.held(_place(socket), chosen[0].key)
+    return chosen[0], control.store.traffic.joins.held(_place(socket), chosen[0].key)
 
 
 def _place(socket: Socket) -> str:

@@ -24,7 +24,7 @@ def on_record(control: Control, ended: Call) -> Answer:
     if ended.status in (CallStatus.FAILED, CallStatus.CANCELLED):
         return answer
     try:
-        found = control.store.traffic.result(ended.id)
+        found = control.store.traffic.calls.result(ended.id)
     except NotFound as error:
         raise _explained(control, ended, error) from error
     return replace(answer, result=found)
@@ -56,6 +56,6 @@ def outcomes(control: Control, ids: Sequence[CallId]) -> dict[CallId, Answer]:
             failure=call.failure,
             result=found,
         )
-        for call, found in control.store.traffic.outcomes(ids)
+        for call, found in control.store.traffic.calls.outcomes(ids)
         if calls.is_outcome(call) and (found or call.status is not CallStatus.FINISHED)
     }

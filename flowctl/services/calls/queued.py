@@ -12,6 +12,7 @@ from msgspec import Struct, structs
 
 from flowctl.broker.base import QueuePosition
 from flowctl.errors import Denied, NotFound, StateDenied, TimedOut
+from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.messages import Failure, Timer
@@ -71,7 +72,7 @@ def _search(control: Control, name: str) -> Found:
     """Return a call that was neither recorded nor delayed a moment ago."""
     unsent = None
     with suppress(StateDenied):  # an account may not be allowed to read payloads
-        unsent = control.store.traffic.unsent_message(name)
+        unsent = control.store.traffic.outbox.unsent_message(name)
     rows = {row.name: row for row in [*queues.counted(control), *trash.listed(control)]}
     outside = QueuePosition(queue=unsent.queue, message=unsent.message) if unsent else None
     # The embedded broker knows what workers have received: there a call is either queued or on record.
@@ -130,7 +131,7 @@ def records(control: Control, call: Call) -> CallRecords:
         given=given,
         result=result,
         sent=children,
-        again=control.store.traffic.replays([call.id]),
+        again=control.store.traffic.calls.replays([call.id]),
         events=events.newest(control, events.EventQuery(kind="call", object=call.id), limit=50),
     )
 
@@ -139,8 +140,8 @@ def payloads(control: Control, call: Call) -> tuple[Value | None, Result | None]
     """Return the input and the result of a call, as far as they are recorded and readable."""
     traffic, given = control.store.traffic, None
     with suppress(NotFound, StateDenied):  # an account may not be allowed to read payloads
-        given = traffic.input(call.id)
-        return given, traffic.result(call.id)
+        given = traffic.calls.input(call.id)
+        return given, traffic.calls.result(call.id)
     return given, None
 
 
@@ -179,11 +180,9 @@ def _found(control: Control, place: QueuePosition, row: QueueRow | None) -> Foun
     failure = None
     if status in (CallStatus.FAILED, CallStatus.CANCELLED):
         failure = Failure(type=message.reason or status, message=waits)
-    call = Call(
-        id=message.id, run_id=message.run_id, parent=message.parent, network=network, socket=socket,
-        plug=message.plug, argument=message.argument, status=status, attempt=message.attempt,
-        worker="", agent="", sent_at=message.sent_at, received_at=None, started_at=None,
-        finished_at=None, duration=None, outputs=0, failure=failure, replays=message.replays,
+    call = call_of(
+        message, network=network, socket=socket, status=status, worker="", agent="", outputs=0,
+        failure=failure,
     )  # fmt: skip
     return Found(call=call, waits=waits, given=Value(message.body, message.content_type))
 

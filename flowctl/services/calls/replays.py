@@ -72,7 +72,7 @@ def failures(control: Control, which: Choice) -> list[Call]:
         Refused: a call that was named did not fail.
     """
     if which.names:
-        return [_failed(control.store.traffic.call(name)) for name in which.names]
+        return [_failed(control.store.traffic.calls.get(name)) for name in which.names]
     limit = which.filter.limit
     found: list[Call] = []
     for some in islice(failure_pages(control, which), -(-max(limit, _FAR) // call_pages.ROWS)):
@@ -121,7 +121,7 @@ def given(control: Control, call: Call) -> Value:
     Raises:
         Refused: it is not recorded; the message tells why.
     """
-    found = control.store.traffic.input(call.id)
+    found = control.store.traffic.calls.input(call.id)
     if found is not None:
         return found
     if call.status is CallStatus.JOINED:
@@ -145,7 +145,7 @@ def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat
         Refused: its input is not on record, or it is a canvas that is not in a recipe.
     """
     control.refuse_readonly()
-    old = control.store.traffic.call(name)
+    old = control.store.traffic.calls.get(name)
     network, place = renames.present_sockets(control, [old])[old.id]
     control.may_write(Right.SEND, network)
     if _is_pattern(old):
@@ -217,7 +217,7 @@ def by_cancelled_run(control: Control, calls: Sequence[Call]) -> tuple[list[Call
         keys[places[call.id][0]] |= {call.run_id, alone(call.id)}
     # An account that is limited to networks cancels a run only there.
     ended = {
-        network: control.store.traffic.are_dropped(sorted(ids), network=network)
+        network: control.store.traffic.cancels.are_dropped(sorted(ids), network=network)
         for network, ids in keys.items()
     }
     split: tuple[list[Call], list[Call]] = [], []
@@ -269,7 +269,7 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
     gone: Counter[str] = Counter()
     for call in calls:
         wanted = CallFilter(text=call.id, run_id=call.run_id)
-        gone[call.id] += control.store.traffic.delete_calls(wanted)
+        gone[call.id] += control.store.traffic.calls.delete(wanted)
     for number, some in numbers.items():
         count = sum(gone[call.id] for call in some)
         control.store.journal.settle(number, f"{plural(count, 'failed call')} deleted")
@@ -278,7 +278,7 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
 
 def of_run(control: Control, calls: Sequence[Call]) -> list[Call]:
     """Return the replays and retries of these calls."""
-    return control.store.traffic.replays([call.id for call in calls])
+    return control.store.traffic.calls.replays([call.id for call in calls])
 
 
 def _is_pattern(call: Call) -> bool:
@@ -316,12 +316,12 @@ def _letters(control: Control, dead: str, chosen: Set[str]) -> dict[str, Message
         return {message.id: message for message in queues.everything(control, dead)}
 
     def check() -> waiting.ConditionState:
-        unsent = late & control.store.traffic.unsent_owners([dead]).keys()
+        unsent = late & control.store.traffic.outbox.unsent_owners([dead]).keys()
         sentence = f"the dead letter of {min(unsent, default='')} has not reached its queue"
         return waiting.ConditionState(not unsent, sentence, _UNSENT)
 
     # First the outbox: a message that is not there any more is in the queue.
-    late = chosen & control.store.traffic.unsent_owners([dead]).keys()
+    late = chosen & control.store.traffic.outbox.unsent_owners([dead]).keys()
     letters = read()
     if late := late - letters.keys():
         waiting.until(check, control.clock, timeout=LETTER_TIMEOUT)
@@ -342,7 +342,7 @@ def _return_edited(
         origin="",
         again=True,
     )
-    control.store.traffic.reopen([call.id])
+    control.store.traffic.retries.reopen([call.id])
     _send(control, socket, message)
     control.broker.remove(dead_queue(socket.queue), call.id)
 
@@ -389,7 +389,7 @@ def _new_message(
 
 def _type_of(control: Control, call: Call, edited: Payload) -> str:
     """Return the content type of an edited input: of a join it names arguments, as before."""
-    before = control.store.traffic.input(call.id)
+    before = control.store.traffic.calls.input(call.id)
     joined = before is not None and before.content_type == ARGUMENTS
     return ARGUMENTS if joined else edited.content_type
 

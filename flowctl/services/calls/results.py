@@ -69,7 +69,7 @@ def _entered(control: Control, call: Call) -> PendingNetwork | None:
     if (socket := embedded.entered(control, call)) is None:
         return None
     same = CallFilter(network=call.network, socket=call.socket, run_id=call.run_id, ascending=True)
-    ids = [other.id for other in control.store.traffic.calls(same)[0] if not other.parent]
+    ids = [other.id for other in control.store.traffic.calls.page(same)[0] if not other.parent]
     first = CallId(call.run_id)
     if first not in ids:  # queued, or one of several calls that were sent as one run
         return None

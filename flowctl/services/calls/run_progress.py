@@ -63,7 +63,7 @@ class RunProgress:
             self._active_at = now
             return ConditionState(False, f"{unfinished} of {len(found)} calls not finished")
         missing = _missing_calls(found)
-        is_open = missing > 0 and not control.store.traffic.are_dropped([found[0].run_id])
+        is_open = missing > 0 and not control.store.traffic.cancels.are_dropped([found[0].run_id])
         if is_open and (names := _next_queues(control, found)):
             if len(found) != self._recorded or _may_be_queued(control, found, names):
                 self._recorded, self._active_at = len(found), control.clock.monotonic()
@@ -111,7 +111,7 @@ def _missing_calls(found: Sequence[Call]) -> int:
 
 def _may_be_queued(control: Control, found: Sequence[Call], names: set[str]) -> bool:
     """Return whether outputs of these calls are in the outbox, or the queues contain any message."""
-    owners = set(control.store.traffic.unsent_owners(names).values())
+    owners = set(control.store.traffic.outbox.unsent_owners(names).values())
     if any(call.id in owners for call in found):
         return True
     # Not timers: a call that waits for a retry has a record.

@@ -137,10 +137,10 @@ def due_of(control: Control, call: Call) -> str:
     """Return the due time that a recorded call had, as for `Message.due`; empty if no schedule started it."""
     with suppress(NotFound):
         while (fired := control.store.scheduling.fire_of(call.run_id)) is None:
-            first = control.store.traffic.call(call.run_id)
+            first = control.store.traffic.calls.get(call.run_id)
             if not first.replays:
                 return ""
-            call = control.store.traffic.call(first.replays)
+            call = control.store.traffic.calls.get(first.replays)
         socket = sockets.find(control, fired.socket.replace(".", "/", 1))
         return due_text(socket.spec.schedule or Schedule(), fired.due_at)
     return ""

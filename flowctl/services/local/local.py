@@ -86,7 +86,7 @@ def execute(
     ending = _serve(control, order, timeout, capture)
     if ending.trouble:
         raise Refused(ending.trouble, remedy=ending.remedy)
-    count = control.store.traffic.run_count(run_id)
+    count = control.store.traffic.calls.run_count(run_id)
     seconds = control.clock.monotonic() - began
     return run_recipe.harvest(control, recipe.spec, run_id, count, seconds, given), ending
 

@@ -228,7 +228,7 @@ def _await_end_of_run(
     last: list[RunCount] = []
 
     def look() -> waiting.ConditionState:
-        count = control.store.traffic.run_count(run_id)
+        count = control.store.traffic.calls.run_count(run_id)
         last[:] = [count]
         sentence = _standing(control, spec, count)
         on_progress(Progress(count=count, seeds=seeds, sentence=sentence))
@@ -279,9 +279,9 @@ def harvest(
     """Return the recorded results of a run that has ended."""
     ends = sinks(spec, given)
     results: dict[str, list[Result]] = {name: [] for name in ends}
-    for call, result in control.store.traffic.results_of(run_id, ends):
+    for call, result in control.store.traffic.calls.results_of(run_id, ends):
         results.setdefault(call.socket, []).append(result)
-    failures, _ = control.store.traffic.calls(
+    failures, _ = control.store.traffic.calls.page(
         CallFilter(run_id=run_id, status=(CallStatus.FAILED,), limit=20, ascending=True)
     )
     return RunResults(

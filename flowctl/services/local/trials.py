@@ -98,10 +98,10 @@ def _records(
     """
     before = {(records.call.id, records.call.status): records for records in known}
     found = []
-    for listed in control.store.traffic.run(run_id):
+    for listed in control.store.traffic.calls.run(run_id):
         records = before.get((listed.id, listed.status))
         if records is None:
-            call = control.store.traffic.call(listed.id)
+            call = control.store.traffic.calls.get(listed.id)
             values = queued.payloads(control, call)
             records = CallRecords(call, *values, sent=(), again=(), events=())
         found.append(records)
@@ -160,7 +160,7 @@ def _recorded(control: Control, network: str, socket: str) -> list[KnownInput]:
     found = []
     for call in calls.page(control, wanted)[0]:
         with suppress(StateDenied):  # an account may not be allowed to read payloads
-            if given := control.store.traffic.input(call.id):
+            if given := control.store.traffic.calls.input(call.id):
                 payload = _payload(call, given)
                 found.append(KnownInput(id=call.id, status=call.status, payload=payload))
     return found

@@ -269,7 +269,7 @@ def _printed(control: Control, wanted: Filter) -> Iterator[Line]:
     """Return the recorded output of functions, with the end time of their calls."""
     # Filters of calls go by when they were received, which may be long before their end.
     begin = wanted.since - _LONG if wanted.since else None
-    found, _ = control.store.traffic.calls(
+    found, _ = control.store.traffic.calls.page(
         CallFilter(network=control.settings.network, since=begin, limit=_MOST_CALLS, most=0)
     )
     for listed in found:
@@ -277,7 +277,7 @@ def _printed(control: Control, wanted: Filter) -> Iterator[Line]:
         if ended is None or (wanted.since is not None and ended < wanted.since):
             continue
         if _is_named(f"{listed.socket} {listed.worker}", wanted.names):
-            yield from _output(control.store.traffic.call(listed.id))
+            yield from _output(control.store.traffic.calls.get(listed.id))
 
 
 def _output(call: Call) -> list[Line]:

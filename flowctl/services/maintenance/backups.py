@@ -99,23 +99,23 @@ def write(control: Control, put: Callable[[bytes], object], report: Progress) ->
 @contextmanager
 def _sent_messages_kept(control: Control) -> Iterator[Callable[[], None]]:
     """Keep the messages that are sent meanwhile; the yielded function checks that none is missing."""
-    dumps, ended = control.store.dumps, threading.Event()
+    sent, ended = control.store.sent_messages, threading.Event()
     holder = f"{current_user()}, process {os.getpid()}"
     lost: list[str] = []
 
     def renew() -> None:
         while not lost and not ended.wait(LEASE / 8):
             try:
-                if not dumps.renew_backup(holder):
+                if not sent.renew_backup(holder):
                     lost.append("it was interrupted for too long")
             except Unavailable:
                 continue  # tried again; a lease that expires meanwhile is noticed
 
     def check() -> None:
-        if lost or not dumps.renew_backup(holder):
+        if lost or not sent.renew_backup(holder):
             raise Unavailable("the backup is incomplete: it was interrupted", remedy="repeat it")
 
-    dumps.keep_sent(holder)
+    sent.keep_sent(holder)
     thread = threading.Thread(target=renew, name="backup-lease", daemon=True)
     thread.start()
     try:
@@ -123,7 +123,7 @@ def _sent_messages_kept(control: Control) -> Iterator[Callable[[], None]]:
     finally:
         ended.set()
         thread.join()
-        dumps.forget_sent(holder)
+        sent.forget_sent(holder)
 
 
 def _read_queues(control: Control, messages: MessageSpool, report: Progress) -> None:
@@ -178,7 +178,7 @@ def _wait_for_calls(control: Control, messages: MessageSpool, report: Progress) 
     settled = control.clock.monotonic() + SETTLED
 
     def look() -> ConditionState:
-        running = control.store.dumps.running_elsewhere(received)
+        running = control.store.sent_messages.running_elsewhere(received)
         left = [call_id for call_id in running if not messages.contains(call_id)]
         said = f"waiting for {plural(len(left), 'running call')}, for at most five minutes"
         report(said)
@@ -241,7 +241,7 @@ def content(control: Control) -> str:
         return ""
     _refuse_daemons(control)  # their workers get no messages while queues are read
     networks = plural(len(control.store.flows.networks()), "network")
-    calls = plural(control.store.traffic.call_count(CallFilter()), "call")
+    calls = plural(control.store.traffic.calls.count(CallFilter()), "call")
     messages = _waiting(control).total() + sum(
         control.store.timers.counts(_queues(control)).values()
     )
@@ -256,7 +256,7 @@ def _waiting(control: Control) -> Counter[str]:
 
 
 def _refuse_daemons(control: Control) -> None:
-    if running := control.store.dumps.running_daemons():
+    if running := control.store.fleet.running_daemons():
         raise Refused(
             f"daemons are running: {', '.join(running)}",
             remedy="stop them on all hosts (`flowctl down`, or systemctl stop); after a crash, wait 15 seconds",

@@ -109,7 +109,7 @@ class WorkerSurvey:
         def look() -> ConditionState:
             nonlocal silent
             answers.extend(store.held_requests.take_reports())
-            left = store.traffic.processes() - {answer.process for answer in answers}
+            left = store.traffic.confirmations.processes() - {answer.process for answer in answers}
             silent = sorted(process.rpartition(":")[0] for process in left)
             if silent:
                 self._report(f"waiting for {plural(len(silent), 'worker')}")

@@ -102,7 +102,7 @@ def measure(control: Control, topology: Topology) -> Reading:
     since = now - timedelta(seconds=SPAN)
     meter = Meter(
         topology=topology,
-        paces=control.store.traffic.pace(name, since),
+        paces=control.store.traffic.calls.pace(name, since),
         depths=_depths(control, topology),
         before=depths_at(queue_samples(control, name, since), since),
         workers=control.store.fleet.workers(network=name),

@@ -140,7 +140,7 @@ def _failed(control: Control, network: str) -> Iterator[Finding]:
         network=network, status=(CallStatus.FAILED,), limit=1, most=_COUNTED,
         since=control.clock.now() - timedelta(minutes=1),
     )  # fmt: skip
-    newest, total = control.store.traffic.calls(wanted)
+    newest, total = control.store.traffic.calls.page(wanted)
     if not newest:
         return
     last = newest[0]

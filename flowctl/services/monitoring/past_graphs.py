@@ -218,7 +218,7 @@ class _Records:
         """Return the numbers of the network, computed as for the present."""
         found = Meter(
             topology=topology,
-            paces=self.control.store.traffic.pace(self.former, self.since, self.moment),
+            paces=self.control.store.traffic.calls.pace(self.former, self.since, self.moment),
             depths=self.depths,
             before=depths_at(self.queues, self.since),
             workers=(),

@@ -38,7 +38,7 @@ def of(
     end = control.clock.now()
     begin = end - timedelta(minutes=minutes)
     try:
-        found = control.store.traffic.short_results(network, name, begin, _CALLS)
+        found = control.store.traffic.calls.short_results(network, name, begin, _CALLS)
     except StateDenied:
         return {}
     steps: dict[str, list[TimedValue]] = {}

@@ -52,7 +52,7 @@ def read(control: Control, network: str = "") -> Status:
     rows, trouble = _queues(control, network)
     letters = [row for row in rows or () if row.role == "dead" or _is_lost_letter(row)]
     dead = sum(row.held for row in letters)
-    _, failed = control.store.traffic.calls(
+    _, failed = control.store.traffic.calls.page(
         CallFilter(network=network, status=(CallStatus.FAILED,), limit=1)
     )
     problems = (

@@ -130,7 +130,7 @@ def _failed(control: Control, found: Processor) -> Iterator[Reason]:
     wanted = CallFilter(
         network=found.network, processor=found.name, status=(CallStatus.FAILED,), limit=1
     )
-    newest, total = control.store.traffic.calls(wanted)
+    newest, total = control.store.traffic.calls.page(wanted)
     if newest and newest[0].failure:
         failure = newest[0].failure
         what = f"{plural(total, 'call')} failed, the last with {failure.type}: {failure.message}"

@@ -82,8 +82,8 @@ def outcome(control: Control, socket: EntrySocket, ids: Sequence[CallId]) -> Ans
     A run that ended without one returns its first failure, or null if nothing failed and no value waits in a join.
     """
     traffic, run_id = control.store.traffic, ids[0]
-    count = traffic.run_count(run_id)  # first: the last result may come meanwhile
-    for call, found in traffic.results_of(run_id, socket.exits):
+    count = traffic.calls.run_count(run_id)  # first: the last result may come meanwhile
+    for call, found in traffic.calls.results_of(run_id, socket.exits):
         return Answer(id=call.id, socket=call.socket, status=call.status, result=found)
     if not count.is_quiet(len(ids)):
         return None
@@ -91,7 +91,7 @@ def outcome(control: Control, socket: EntrySocket, ids: Sequence[CallId]) -> Ans
     if exits != socket.exits:  # they were renamed in the meantime
         return outcome(control, structs.replace(socket, exits=exits), ids)
     wanted = CallFilter(run_id=run_id, status=_FAILED, limit=_MOST_FAILURES, ascending=True)
-    for call in traffic.calls(wanted)[0]:
+    for call in traffic.calls.page(wanted)[0]:
         if call.failure is None or call.failure.type != SKIPPED.type:
             return Answer(id=call.id, socket=call.socket, status=call.status, failure=call.failure)
     if count.waiting:

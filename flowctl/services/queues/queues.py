@@ -350,7 +350,7 @@ def send_again(control: Control, dead: str, target: str, ids: Sequence[str]) -> 
     # With RabbitMQ a queue seems empty while another process, such as the scheduler, reads it.
     for _ in poll(Backoff(0.2, 1.0, factor=5.0), attempts=3) if ids else ():
         # Reopen the record first: an outcome of a call recorded as failed would be ignored.
-        control.store.traffic.reopen(ids)
+        control.store.traffic.retries.reopen(ids)
         if count := queue_contents.move(control, dead, target, ids=ids):
             return count
     return 0

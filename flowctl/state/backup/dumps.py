@@ -19,14 +19,13 @@ from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.backup import restored_roles, restoring
 from flowctl.state.backup.dump_format import FORMAT, DumpReader, End, Header, TableHeader
 from flowctl.state.db.bulk_sql import look_up
-from flowctl.state.db.database import reading
+from flowctl.state.db.database import Repository, reading
 from flowctl.state.db.drivers import Mode
 from flowctl.state.db.fields import BytesColumn
 from flowctl.state.db.tables import Table, table_name
 from flowctl.state.db.traffic_tables import OutboxRow
 from flowctl.state.requests.message_spool import COLUMNS, MessageSpool
 from flowctl.state.requests.sent_messages import TABLE as SENT
-from flowctl.state.requests.sent_messages import SentMessages
 from flowctl.state.schema import ALL, Schema, wanted
 
 _PAGE = 1000
@@ -50,7 +49,7 @@ class Loaded(msgspec.Struct, frozen=True, kw_only=True):
     """Calls that began while the backup was made, and are not in it."""
 
 
-class Dumps(SentMessages):
+class Dumps(Repository):
     """Dumps of the database, alone or in a backup."""
 
     def dump(self, write: Callable[[bytes], object]) -> int:

@@ -285,6 +285,11 @@ def table_name(table: type[Table]) -> str:
     return str(table._meta.table_name)  # noqa: SLF001
 
 
+def column_names(table: type[Table]) -> tuple[str, ...]:
+    """Return the names of all columns of a table."""
+    return tuple(table._meta.columns)  # noqa: SLF001
+
+
 def columns(table: type[Table], names: tuple[str, ...]) -> list[Field]:
     """Return the columns with these names, in this order."""
     return [getattr(table, name) for name in names]

@@ -2,52 +2,55 @@
 
 from __future__ import annotations
 
+from datetime import datetime
+from enum import EnumType
+from typing import Any
+
 from peewee import BigIntegerField, BooleanField, CompositeKey, DoubleField, TextField
 
-from flowctl.model.calls.messages import Failure, Message, Outgoing
+from flowctl.model.calls.call_columns import CALL_COLUMNS, CallColumn
+from flowctl.model.calls.calls import Trait
+from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.cluster.journal import Difference, Shift
-from flowctl.model.states import CallStatus
 from flowctl.state.db.fields import BytesColumn, EnumColumn, JsonColumn, TextColumn, TimeColumn
 from flowctl.state.db.tables import Table
 
 _UNRUN = "({0}worker = '' AND {0}started_at IS NULL AND {0}status IN ('failed', 'cancelled'))"
 IS_UNRUN, CALL_IS_UNRUN = _UNRUN.format(""), _UNRUN.format("call.")
 """The SQL condition that a call ended without a worker; if its message returns, it runs."""
+DEPENDENT_TABLES = ("claim", "cancel", "firing")
+"""Tables whose rows for a `call_id` the commit of that call deletes."""
+_PLAIN = {
+    str: TextField,
+    int: BigIntegerField,
+    float: DoubleField,
+    bool: BooleanField,
+    datetime: TimeColumn,
+}
 
 
-class CallRow(Table):
-    """Calls; `error` is the first line of the failure, for searches."""
+def _field(column: CallColumn) -> Any:
+    plain: Any = TextColumn if Trait.FREE_TEXT in column.traits else _PLAIN.get(column.type)
+    if plain:
+        return plain(null=column.is_optional)
+    kind = EnumColumn if isinstance(column.type, EnumType) else JsonColumn
+    return kind(column.type, null=column.is_optional)
 
-    seq = BigIntegerField()
-    id = TextField()
-    run_id = TextField()
-    parent = TextField()
-    network = TextField()
-    processor = TextField()
-    socket = TextField()
-    plug = TextField()
-    argument = TextField()
-    status = EnumColumn(CallStatus)
-    attempt = BigIntegerField()
-    worker = TextField()
-    agent = TextField()
-    at = TimeColumn()
-    sent_at = TimeColumn(null=True)
-    received_at = TimeColumn(null=True)
-    started_at = TimeColumn(null=True)
-    finished_at = TimeColumn(null=True)
-    duration = DoubleField(null=True)
-    outputs = BigIntegerField()
-    failure = JsonColumn(Failure, null=True)
-    error = TextColumn()
-    output = TextColumn()
-    size = BigIntegerField()
-    replays = TextField()
-    input = TextField()
-    input_type = TextField()
 
-    class Meta:
-        primary_key = False
+CallRow: Any = type(
+    "CallRow",
+    (Table,),
+    {
+        "seq": BigIntegerField(),
+        **{column.name: _field(column) for column in CALL_COLUMNS},
+        "processor": TextField(),
+        "at": TimeColumn(),
+        "error": TextColumn(),
+        "input": TextField(),
+        "input_type": TextField(),
+    },
+)
+"""Calls: the fields of `Call`, the input, and columns for searches; `error` is the failure in one line."""
 
 
 class ResultRow(Table):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Sequence
+from datetime import timedelta
 from typing import Any, Generic, TypeVar
 
 from msgspec import Struct, structs
@@ -45,6 +46,7 @@ from flowctl.state.db.rows import (
     record,
     record_status,
     select,
+    server_time,
     status_events,
     update,
     within,
@@ -63,6 +65,7 @@ from flowctl.state.db.tables import (
     WorkerRow,
     columns,
 )
+from flowctl.state.db.traffic_tables import LeaseRow
 from flowctl.state.fleet.assignments import assignments
 from flowctl.state.fleet.placement import place, reservations
 from flowctl.state.networks import agent_requests
@@ -130,6 +133,10 @@ class KnownProcessors:
         return whole
 
 
+_BEATS = 15.0
+"""Seconds in which a running agent sends a heartbeat."""
+
+
 class Fleets(Repository):
     """Hosts, agents, deployments and workers."""
 
@@ -165,6 +172,23 @@ class Fleets(Repository):
         found = load(self.database, Agent, AgentRow, AgentRow.name == beat.name)[0]
         record_status(self.database, "agent", known, found.status)
         return found
+
+    @reading
+    def running_daemons(self) -> list[str]:
+        """Return the agents and schedulers that have used this database within some seconds."""
+        now = server_time(self.database)
+        leader = select(
+            self.database, [LeaseRow.holder], LeaseRow.name == "leader", LeaseRow.expires_at > now
+        )
+        beating = [
+            AgentRow.heartbeat_at > now - timedelta(seconds=_BEATS),
+            AgentRow.status.in_(sorted(ALIVE)),
+        ]
+        agents = select(self.database, [AgentRow.name], *beating, order=[AgentRow.name])
+        return [
+            *(f"scheduler {name}" for (name,) in leader),
+            *(f"agent {name}" for (name,) in agents),
+        ]
 
     @reading
     def agents(self) -> list[Agent]:

@@ -10,11 +10,10 @@ from __future__ import annotations
 from datetime import datetime, timedelta
 
 from flowctl.errors import Refused
-from flowctl.model.states import ALIVE, CallStatus
-from flowctl.state.db.database import Database, Repository, reading, snapshot, writing
+from flowctl.model.states import CallStatus
+from flowctl.state.db.database import Database, Repository, snapshot, writing
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import delete, insert, select, server_time, update
-from flowctl.state.db.tables import AgentRow
 from flowctl.state.db.traffic_tables import AskRow, LeaseRow
 from flowctl.state.requests.held_messages import ARE_FOR_WORKERS, LEASE
 from flowctl.state.requests.message_spool import COLUMNS
@@ -23,8 +22,6 @@ TABLE = "flowctl_sent_message"
 _FORMER_TABLE = "sent_message"
 """Its name in earlier versions, which other applications may use as well."""
 _NAME = LeaseRow.name == "backup"
-_BEATS = 15.0
-"""Seconds in which a running agent sends a heartbeat."""
 _NAMES = ", ".join(COLUMNS)
 _IS_LEASED = "EXISTS (SELECT 1 FROM lease WHERE name = 'backup' AND expires_at > {now})"
 _SQLITE = (
@@ -129,23 +126,6 @@ class SentMessages(Repository):
             (micros(before),),
         )
         return [call_id for (call_id,) in rows.fetchall()]
-
-    @reading
-    def running_daemons(self) -> list[str]:
-        """Return the agents and schedulers that have used this database within some seconds."""
-        now = server_time(self.database)
-        leader = select(
-            self.database, [LeaseRow.holder], LeaseRow.name == "leader", LeaseRow.expires_at > now
-        )
-        beating = [
-            AgentRow.heartbeat_at > now - timedelta(seconds=_BEATS),
-            AgentRow.status.in_(sorted(ALIVE)),
-        ]
-        agents = select(self.database, [AgentRow.name], *beating, order=[AgentRow.name])
-        return [
-            *(f"scheduler {name}" for (name,) in leader),
-            *(f"agent {name}" for (name,) in agents),
-        ]
 
     def _execute(self, statements: tuple[str, ...]) -> None:
         self.database.driver.confine(self.database.cursor())

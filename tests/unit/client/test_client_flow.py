@@ -70,7 +70,7 @@ def ends(shop: Flow, handle: Handle, result: bytes | None = b"1", **fields: Any)
     fields.setdefault("socket", "price.total")
     record = structs.replace(call(handle.id), run_id=RunId(handle.id), **fields)
     item = Finished(call=record, result=None if result is None else Value(result, content_type))
-    shop._session.control.store.traffic.commit([item])
+    shop._session.control.store.traffic.recorder.commit([item])
 
 
 def waiting(shop: Flow, queue: str) -> int:
@@ -153,11 +153,11 @@ def test_named_values_are_one_call_however_it_is_fetched(shop: Flow) -> None:
     left, right = sorted(peeked, key=lambda m: m.argument)
     fields = {"socket": "words.add", "run_id": left.run_id}
     joined = call(left.id, status=CallStatus.JOINED, argument="left", **fields)
-    shop._session.control.store.traffic.commit([Finished(call=joined)])
+    shop._session.control.store.traffic.recorder.commit([Finished(call=joined)])
     with pytest.raises(TimedOut, match="was used by a call of another run"):
         shop.handle(left.id).result(0)
     ended = Finished(call=call(right.id, argument="right", **fields), result=Value(b"3"))
-    shop._session.control.store.traffic.commit([ended])
+    shop._session.control.store.traffic.recorder.commit([ended])
     assert handle.result(0) == 3
     assert shop.handle(left.id).result(0) == 3
     assert shop.handle(left.id).done

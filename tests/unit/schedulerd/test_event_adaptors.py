@@ -106,7 +106,7 @@ def test_a_file_gets_everything_once_over_terms(
     first = leading(f"file://{file}")
     settled(first)
     happen(control, "one", "two")
-    control.store.traffic.commit([finished("c1")])
+    control.store.traffic.recorder.commit([finished("c1")])
     settled(first)
     happen(control, "three")
     settled(leading(f"file://{file}"))
@@ -135,7 +135,7 @@ def test_a_webhook_that_refuses_gets_it_later(
 ) -> None:
     made = leading(f"{hook.url}#task")
     settled(made)
-    control.store.traffic.commit([finished("c1")])
+    control.store.traffic.recorder.commit([finished("c1")])
     happen(control, "one")
     hook.refuses = 2
     settled(made)

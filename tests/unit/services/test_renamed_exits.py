@@ -37,7 +37,7 @@ def test_a_result_under_a_new_name_is_found(control: Control, is_undone: bool) -
     ):
         done = finished(name, socket=place, network="kiosk", run_id=RunId("one"), result=b"7")
         done.call = structs.replace(done.call, outputs=int(name == "one"))
-        me.store.traffic.commit([done])
+        me.store.traffic.recorder.commit([done])
     answer = embedded.outcome(me, socket, [CallId("one")])
     assert answer
     assert (answer.id, answer.result.body) == ("two", b"7")
@@ -52,7 +52,7 @@ def test_the_result_of_a_call_from_before_the_renaming_is_found(
         apply(me.store, spec)
     first = finished("one", socket="vat-rate.find", network="kiosk", run_id=RunId("one"))
     last = finished("two", socket=exit_name, network="kiosk", run_id=RunId("one"), result=b"7")
-    me.store.traffic.commit([first, last])
+    me.store.traffic.recorder.commit([first, last])
     renaming.rename_processor(me, "kiosk/vat", "duty")
     renaming.rename_network(me, "kiosk", "stall")
     socket = embedded.entered(me, first.call)

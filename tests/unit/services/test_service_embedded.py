@@ -158,7 +158,7 @@ def test_a_call_returns_the_first_result_that_leaves(control: Control) -> None:
     def end(id_: str, socket: str, result: bytes) -> None:
         done = finished(id_, socket=socket, network="shop", run_id=RunId("one"), result=result)
         done.call = structs.replace(done.call, outputs=1)
-        traffic.commit([done])
+        traffic.recorder.commit([done])
 
     def outcome() -> Answer | None:
         return embedded.outcome(control, found, [CallId("one")])

@@ -76,7 +76,7 @@ def end(
         failure=Failure(type=failure, message="as the test wants") if failure else None,
     )
     done.call = structs.replace(done.call, outputs=outputs)
-    control.store.traffic.commit([done])
+    control.store.traffic.recorder.commit([done])
     return done.call
 
 
@@ -119,7 +119,7 @@ def test_the_result_by_id_of_other_calls_is_their_own(control: Control) -> None:
     end(control, pending, "vat-rate.find", b"7", outputs=1)
     last = end(control, pending, "vat-sum.add", b"214")
     taken = finished("c1", network="kiosk", socket="order.take", run_id=RunId("c1"), result=b"1")
-    control.store.traffic.commit([taken])
+    control.store.traffic.recorder.commit([taken])
     assert [recorded(control, call).result.body for call in (last, taken.call)] == [b"214", b"1"]
     assert RecordedCall(CallId("c1")).wait(control, 60).result.body == b"1"
 

@@ -87,7 +87,7 @@ def test_a_call_whose_message_is_not_published_yet_is_queued(
     control: Control, save: Socket
 ) -> None:
     unsent = stores.outgoing(new_id(), save.queue)
-    control.store.traffic.commit([stores.finished("parent", unsent)])
+    control.store.traffic.recorder.commit([stores.finished("parent", unsent)])
     found = queued.find(control, unsent.message.id)
     assert (found.call.status, found.call.socket) == ("queued", "store.save")
 

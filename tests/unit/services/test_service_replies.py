@@ -38,7 +38,7 @@ def answer(pending: PendingCall, body: bytes | None = b"3") -> Answer:
 
 
 def record(control: Control, call_id: str, result: bytes = b"3") -> None:
-    control.store.traffic.commit([finished(call_id, result=result)])
+    control.store.traffic.recorder.commit([finished(call_id, result=result)])
 
 
 def later(act: object, *arguments: object) -> threading.Timer:
@@ -117,7 +117,7 @@ def test_an_event_loop_waits_in_the_same_way(control: Control) -> None:
 
 def test_a_failure_is_raised_from_what_was_told(control: Control) -> None:
     pending = PendingCall([CallId("c1")])
-    control.store.traffic.commit([finished("c1", result=None, status=CallStatus.FAILED)])
+    control.store.traffic.recorder.commit([finished("c1", result=None, status=CallStatus.FAILED)])
     with pytest.raises(CallFailed):
         calls.refuse_failed(pending.wait(control))
 
@@ -141,7 +141,7 @@ def test_a_result_that_is_not_there_says_why(
     control: Control, status: CallStatus, why: str
 ) -> None:
     missing = call("c2", status=status, finished_at=None)
-    control.store.traffic.begun([missing])
+    control.store.traffic.recorder.begin([missing])
     with pytest.raises(NotFound) as told_why:
         on_record(control, missing)
     assert why in f"{told_why.value.message}; {told_why.value.remedy}"

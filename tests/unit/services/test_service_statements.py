@@ -88,7 +88,7 @@ def test_relative_amounts_of_several_users_add_up(control: Control) -> None:
 def test_the_result_of_a_call_is_read_without_its_processor(control: Control) -> None:
     stores.apply(control.store, stores.shop())
     done = stores.finished("c1", result=b"1")
-    control.store.traffic.commit([done])
+    control.store.traffic.recorder.commit([done])
     with traced(control) as statements:
         answers = [recorded(control, done.call), RecordedCall(done.call.id).poll(control)]
     print(*statements, sep="\n")
