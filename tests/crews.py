@@ -12,8 +12,10 @@ from agentd.execution.frames import Kind
 from agentd.execution.launch import PROGRAM, spawn
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallEnd
-from agentd.worker.executors.executor_manager import ExecutorCallbacks, ExecutorManager
-from agentd.worker.executors.executors import Executor
+from agentd.worker.executors.executor import Executor, ExecutorCallbacks
+from agentd.worker.executors.executor_manager import ExecutorManager
+from agentd.worker.executors.process import ExecutorProcess
+from agentd.worker.executors.serial import SerialExecutor
 from agentd.worker.intake.prefetch import MeanDuration
 from flowctl.clock import SystemClock
 from tests.inbox import until
@@ -36,6 +38,7 @@ class Stand:
     task = "rows"
     memory = 0
     program = PROGRAM
+    kind: Callable[..., Executor] = SerialExecutor
 
     def __init__(self, folder: Path, executors: int = 1) -> None:
         self.folder = folder
@@ -44,36 +47,35 @@ class Stand:
         self.returned: list[ActiveCall] = []
         self.ready: list[dict[str, Any]] = []
         self.broken: list[str] = []
-        reports = ExecutorCallbacks(
+        self.callbacks = ExecutorCallbacks(
             self.ended.extend, self.returned.extend, self.ready.append, self.broken.append
         )
         self.clock = Still()
-        self.crew = ExecutorManager(self.selector, self._make, reports, self.clock)
+        self.crew = ExecutorManager(self.selector, self._make, self.callbacks, self.clock)
         self.crew.pool.size = executors
         self.crew.pool.adjust(0.0)
         self.turn_until(lambda: len(self.ready) == executors or self.broken)
 
-    def _make(self, number: int, now: float) -> Executor:
-        executor = Executor(
+    def _make(self, number: int) -> Executor:
+        process = ExecutorProcess(
             number,
             lambda permits: spawn(
                 sys.executable, env={}, cwd=self.folder, permits=permits, program=self.program
             ),
-            now,
+            self.clock.monotonic(),
             self.memory,
         )
         head = {"kind": "code", "module": "", "code": self.code, "tasks": [self.task], "paths": []}
         if self.command:
             head |= {"kind": "command", "command": list(self.command)}
-        executor.send(Kind.SETUP, head)
-        return executor
+        process.send(Kind.SETUP, head)
+        return self.kind(process, self.callbacks, self.clock)
 
     def give(self, items: Sequence[ActiveCall]) -> None:
         self.crew.set_pace(MeanDuration(mean=0.0001, seen=50))
         for item in items:
-            executor = self.crew.take(item)
-            assert executor is not None
-        self.crew.pool.flush(executor)
+            assert self.crew.take(item)
+        self.crew.flush()
 
     def stop(self) -> None:
         """End the executors in order, as a stopping worker does."""

@@ -11,7 +11,8 @@ from msgspec import structs
 from agentd.execution.identity import Identity
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallEnd
-from agentd.worker.executors.executor_manager import ExecutorCallbacks, ExecutorManager
+from agentd.worker.executors.executor import ExecutorCallbacks
+from agentd.worker.executors.executor_manager import ExecutorManager
 from agentd.worker.executors.executor_setup import make_executor, tasks_of
 from flowctl.clock import Clock
 from flowctl.errors import Refused
@@ -45,7 +46,7 @@ class ContainedCode:
             ready=self._on_ready,
             broken=self._on_broken,
         )
-        make = partial(make_executor, _with_all_gpus(assignment), identity)
+        make = partial(make_executor, _with_all_gpus(assignment), identity, callbacks, clock)
         self._manager = ExecutorManager(self._selector, make, callbacks, clock)
         self._manager.pool.size = 1
         self._manager.maintain(0.0)
@@ -58,9 +59,9 @@ class ContainedCode:
             Refused: the code cannot be loaded again.
         """
         self._wait_until_loaded()
-        executor = self._manager.take(item)
-        assert executor is not None  # it serves, and has no other call
-        self._manager.pool.flush(executor)
+        is_taken = self._manager.take(item)
+        assert is_taken  # it serves, and has no other call
+        self._manager.flush()
         while not self._outcomes:
             self._handle_events()
             self._manager.end_late(limit)
@@ -91,7 +92,7 @@ class ContainedCode:
             self._handle_events()
 
     def _handle_events(self) -> None:
-        pause = min(_PAUSE, max(0.0, self._manager.recall() - self._clock.monotonic()))
+        pause = min(_PAUSE, max(0.0, self._manager.supervise() - self._clock.monotonic()))
         for key, events in self._selector.select(pause):
             if key.fileobj in self._selector.get_map():  # an earlier event may have ended it
                 executor, stream = key.data

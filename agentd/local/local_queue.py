@@ -1,26 +1,25 @@
 """The list of waiting messages, which replaces queues, and the processing of each message.
 
 Delays are simulated: time is a number here, and a delayed message is sorted after those due now.
+The time that the admission of a call waits for is skipped, too.
 """
 
 from __future__ import annotations
 
 import heapq
-import random
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from itertools import count
 from math import inf
 
 from agentd.local.processor_runner import ProcessorRunner
 from agentd.worker.call.active_call import ActiveCall
-from agentd.worker.call.canvas_steps import bind, reject, settle
-from agentd.worker.call.joins import arrival, complete
-from agentd.worker.call.routing import running, skip
-from flowctl.broker.base import Delivery
-from flowctl.errors import Malformed
-from flowctl.model.calls.commits import Finished
-from flowctl.model.calls.messages import Failure, Outgoing
+from agentd.worker.call.joins import complete
+from agentd.worker.call.routing import running
+from agentd.worker.commit.batches import Commit, commit_of, unrun_commits
+from agentd.worker.intake.admission import Admission, Decisions
+from agentd.worker.intake.triage import unpublished
+from flowctl.model.calls.messages import Outgoing
 from flowctl.model.local_run import Ending, LocalRunOrder
 from flowctl.model.networks.naming import dead_queue
 from flowctl.services.control import Control
@@ -28,16 +27,23 @@ from flowctl.text.formatting import plural
 
 BATCH = 64
 """Maximum calls in one commit."""
+_MIN_SKIP = 1e-6
+"""Seconds that a wait takes at least, so that rounding cannot stop the simulated time."""
 
 
 class LocalQueue:
-    """Processes messages one after the other until none is left."""
+    """Processes messages one after the other until none is left; the `Executors` of its admissions."""
 
     def __init__(
         self, control: Control, runners: Iterable[ProcessorRunner], order: LocalRunOrder
     ) -> None:
         self._control = control
         self._runners = {queue: runner for runner in runners for queue in runner.triage.queues()}
+        self._admissions = {
+            runner.assignment.processor.name: self._make_admission(runner)
+            for runner in self._runners.values()
+        }
+        self._ended: list[Commit] = []
         self._dead = {
             dead_queue(socket.queue)
             for runner in self._runners.values()
@@ -46,7 +52,7 @@ class LocalQueue:
         self._waiting: deque[Outgoing] = deque(order.begin)
         self._later: list[tuple[float, int, Outgoing]] = []
         self._numbers = count(1)
-        self._now = 0.0
+        self._now = self._admission_time = 0.0
         self._buried = self._calls = 0
         self._order = order
         self._end = control.clock.monotonic() + order.seconds if order.seconds else inf
@@ -54,14 +60,19 @@ class LocalQueue:
             runner.end = self._end
         self._late = f"stopped after {order.seconds:g} s, the time limit"
 
+    def _make_admission(self, runner: ProcessorRunner) -> Admission:
+        admission = Admission(self, self._control.clock)
+        admission.assign(runner.assignment)
+        admission.tasks = runner.tasks
+        return admission
+
     def run(self) -> None:
         """Run everything that waits, and everything that follows from it, within the limits."""
         most = 1 if self._order.capture else BATCH
         while (self._waiting or self._later) and not self._limit():
-            batch: list[Finished] = []
-            while self._waiting and len(batch) < most:
-                batch += self._deliver(self._waiting.popleft())
-            self._commit(batch)
+            while self._waiting and len(self._ended) < most:
+                self._deliver(self._waiting.popleft())
+            self._commit()
             if not self._waiting and self._later:
                 self._now, _, outgoing = heapq.heappop(self._later)
                 self._waiting.append(outgoing)
@@ -80,51 +91,52 @@ class LocalQueue:
             return self._late
         return ""
 
-    def _deliver(self, outgoing: Outgoing) -> Iterator[Finished]:
+    def _deliver(self, outgoing: Outgoing) -> None:
         runner = self._runners.get(outgoing.queue)
         if runner is None:
             self._buried += outgoing.queue in self._dead
             return
-        tag = (0, next(self._numbers))
-        delivery = Delivery(
-            tag=tag, queue=outgoing.queue, message=outgoing.message, redelivered=False, deliveries=0
-        )
-        found = runner.triage.sort([delivery], {})
-        at = self._control.clock.now()
-        yield from (skip(item.route, item.message, at) for item in found.absent)
-        yield from (reject(item.route, item.message, why, at) for item, why in found.refused)
-        for item in found.arrive:
-            yield from self._arrive(runner, item)
-        for item in (*found.look, *found.run):
-            yield self._run(runner, item)
+        admission = self._admissions[runner.assignment.processor.name]
+        calls = list(runner.triage.sort([unpublished(outgoing)], {}).calls.values())
+        while calls or admission.waiting:
+            self._admission_time += admission.delay(self._admission_time) + _MIN_SKIP
+            calls = self._carry_out(admission.admit(calls, self._admission_time))
 
-    def _arrive(self, runner: ProcessorRunner, item: ActiveCall) -> Iterator[Finished]:
-        try:
-            came = arrival(item, runner.arguments(item))
-        except Malformed as error:
-            failure = Failure(type="malformed", message=str(error))
-            yield reject(item.route, item.message, failure, self._control.clock.now())
-            return
-        slots = self._control.store.traffic.joins.arrive([came])[came.call.id]
-        if slots is not None:
-            complete(item, slots)
-            yield self._run(runner, item)
+    def _carry_out(self, decisions: Decisions) -> list[ActiveCall]:
+        """Do what the committer of a worker does; return the calls that continue their admission."""
+        now = self._control.clock.now()
+        self._ended += unrun_commits(decisions.skipped, decisions.refused, now)
+        self._ended += (commit_of(call, outcome) for call, outcome in decisions.ended)
+        self._calls += len(decisions.ended)
+        calls = [*decisions.lookups, *decisions.starts]  # no message is delivered twice here
+        for call, arrival in decisions.arrivals:
+            slots = self._control.store.traffic.joins.arrive([arrival])[arrival.call.id]
+            if slots is not None:
+                complete(call, slots)
+                calls.append(call)
+        return calls
 
-    def _run(self, runner: ProcessorRunner, item: ActiveCall) -> Finished:
-        bind(item, runner.arguments(item))
+    def has_loaded(self) -> bool:
+        """Return True: all code is loaded before the run."""
+        return True
+
+    def has_room(self) -> bool:
+        """Return True: no call runs while another is admitted."""
+        return True
+
+    def take(self, call: ActiveCall) -> bool:
+        """Run a call to its end."""
         self._calls += 1
         if self._order.capture:  # the function may end this process
             now = self._control.clock.now()
-            call = running(item.route, item.message, received_at=item.received_at, started_at=now)
-            self._control.store.traffic.recorder.begin([call])
-        outcome = runner.run(item)
-        outcome.gathers = item.gathers
-        jitter = random.random()  # jitter, not a secret
-        finished = settle(item.route, item.message, outcome, item.received_at, jitter)
-        finished.given = item.given()
-        return finished
+            record = running(call.route, call.message, received_at=call.received_at, started_at=now)
+            self._control.store.traffic.recorder.begin([record])
+        outcome = self._runners[call.route.queue].run(call)
+        self._ended.append(commit_of(call, outcome))
+        return True
 
-    def _commit(self, batch: list[Finished]) -> None:
+    def _commit(self) -> None:
+        batch, self._ended = [commit.finished for commit in self._ended], []
         if not batch:
             return
         committed = self._control.store.traffic.recorder.commit(batch)

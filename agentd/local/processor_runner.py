@@ -1,4 +1,4 @@
-"""Runs a processor in this process: sorts its deliveries and calls its functions."""
+"""Runs a processor in this process: loads its code and calls its functions."""
 
 from __future__ import annotations
 
@@ -28,21 +28,18 @@ from agentd.runtime.functions import Python
 from agentd.runtime.interrupts import GRACE, CallCancelled, interrupts, timeout_error
 from agentd.runtime.programs import Command
 from agentd.runtime.wire import Wire
-from agentd.worker.assignment_watcher import arguments_of
-from agentd.worker.call.active_call import ActiveCall
-from agentd.worker.call.builtin_processors import BuiltinProcessors
-from agentd.worker.call.interruption import Interruption
+from agentd.worker.call.active_call import ActiveCall, CallState
 from agentd.worker.call.routing import CallEnd
+from agentd.worker.executors.executor import call_head
 from agentd.worker.executors.executor_setup import scratch_of, setup_of, tasks_of
-from agentd.worker.executors.executors import call_head
+from agentd.worker.executors.interruption import Interruption
 from agentd.worker.executors.outcomes import handle_frame, take_output, timed_out
-from agentd.worker.intake.cancellations import Cancellations
 from agentd.worker.intake.triage import Triage
 from flowctl.errors import Refused
 from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.local_run import LocalRunOrder
-from flowctl.model.networks.flow import Argument, Processor, SourceKind, Task
+from flowctl.model.networks.flow import Processor, SourceKind, Task
 from flowctl.model.states import DeploymentStatus, Desired
 from flowctl.services.control import Control, current_user
 
@@ -104,7 +101,6 @@ class ProcessorRunner:
 
     assignment: Assignment
     triage: Triage
-    builtin: BuiltinProcessors
     switcher: ModuleSwitcher
     context: ProcessorContext | None
     source: Python | Command | ContainedCode
@@ -115,32 +111,27 @@ class ProcessorRunner:
     end: float = inf
     """When the run must end, in monotonic seconds."""
 
-    def arguments(self, item: ActiveCall) -> tuple[Argument, ...]:
-        """Return the parameters of the function that a call is for."""
-        return arguments_of(self.tasks, item.route.socket.spec.task)
-
     def run(self, item: ActiveCall) -> CallEnd:
-        """Run a call and return its outcome.
+        """Run an admitted call and return its outcome.
 
         Raises:
             KeyboardInterrupt: the user ended the run.
         """
-        clock = self.control.clock
-        item.started, item.started_at = clock.monotonic(), clock.now()
-        if item.route.socket.name in self.builtin.concerns:
-            outcome = self.builtin.answer(item, self.arguments(item))
-            if outcome is not None:
-                return outcome
-        return self._execute(item)
-
-    def _execute(self, item: ActiveCall) -> CallEnd:
         self.switcher.show(self.context)
         if isinstance(self.source, ContainedCode):
             return self.source.run(item, self._time_left())
+        item.start(self.control.clock.monotonic(), self.control.clock.now())
+        outcome = self._execute(item)
+        item.move(CallState.ENDED)
+        return outcome
+
+    def _execute(self, item: ActiveCall) -> CallEnd:
         if isinstance(self.source, Python):
             self.source.reset()  # another processor may have run in between
         ear, limit = RecordingWire(), self._time_left()
-        source: Any = DebuggedSource(self.source) if self.post_mortem else self.source
+        source: Any = self.source
+        if self.post_mortem:
+            source = DebuggedSource(source)
         interrupts.error = None
         with _interrupting(limit, ear):
             main.answer(ear, self.screen, source, call_head(item), item.input.body)
@@ -251,12 +242,8 @@ def _runner(
 ) -> ProcessorRunner:
     identity = _identity(control, assignment, environment)
     spec = assignment.processor.spec
-    triage, builtin = (
-        Triage(identity, control.clock, Cancellations()),
-        BuiltinProcessors(control.clock),
-    )
+    triage = Triage(identity, control.clock)
     triage.assign(assignment)
-    builtin.assign(spec, assignment.sockets)
     scratch_of(identity).mkdir(exist_ok=True)
     if spec.run_as and spec.run_as != current_user().partition("@")[0]:
         sys.stderr.write(f"processor {spec.name} runs as you in local runs, not as {spec.run_as}\n")
@@ -266,7 +253,6 @@ def _runner(
     return ProcessorRunner(
         assignment=assignment,
         triage=triage,
-        builtin=builtin,
         switcher=switcher,
         context=context,
         source=source,

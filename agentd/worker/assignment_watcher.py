@@ -25,7 +25,7 @@ from flowctl.errors import FlowError, Unavailable
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.cluster.reports import Confirmation
 from flowctl.model.ids import alone
-from flowctl.model.networks.flow import Argument, Task
+from flowctl.model.networks.flow import Task
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
 
@@ -275,8 +275,3 @@ def needed_queues(assignment: Assignment) -> list[QueueSpec]:
     sockets = (*assignment.sockets, *assignment.targets)
     specs = queues.specs_of(sockets, (*assignment.inbound, *assignment.outbound))
     return list({spec.name: spec for spec in specs}.values())
-
-
-def arguments_of(tasks: tuple[Task, ...], name: str) -> tuple[Argument, ...]:
-    """Return the parameters of the task with this name."""
-    return next((task.arguments for task in tasks if task.name == name), ())

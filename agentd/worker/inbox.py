@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 from functools import partial
-from typing import TypeVar
+from typing import ParamSpec, TypeVar
 
 from flowctl.process.turns import Turn
 
+P = ParamSpec("P")
 T = TypeVar("T")
 Work = Callable[[], None]
 
@@ -34,6 +35,10 @@ class Inbox:
         """Let the main thread run `work` soon."""
         self._posted.append(work)
         self._wake()
+
+    def posting(self, work: Callable[P, None]) -> Callable[P, None]:
+        """Return a callback for other threads, which posts `work` with its arguments."""
+        return lambda *args, **kwargs: self.post(partial(work, *args, **kwargs))
 
     def run(self, work: Work) -> None:
         """Run `work` in this thread if the main thread waits, which saves a wake-up; else post it.

@@ -48,7 +48,7 @@ def snapshot(
     return WorkerSnapshot(
         serving=len(pool.serving()),
         busy=len(pool.working()),
-        pids=tuple(executor.pid for executor in pool),
+        pids=tuple(executor.process.pid for executor in pool),
         is_draining=is_draining,
         is_paused=is_paused(assignment),
         waits_for_gpus=pool.is_waiting,

@@ -1,4 +1,4 @@
-"""The worker's main thread: deliveries in, calls to executors, outcomes to the committer.
+"""The worker's main thread: deliveries to admission, calls to executors, outcomes to the committer.
 
 Other threads use its inbox. It waits for nothing but its selector; the committer uses the database.
 """
@@ -7,44 +7,34 @@ from __future__ import annotations
 
 import logging
 import selectors
-from collections import deque
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import partial
 from math import inf
 from typing import Any
 
 from agentd.execution.identity import Identity
-from agentd.worker import eager_steps
-from agentd.worker.assignment_watcher import AssignmentWatcher, arguments_of
-from agentd.worker.call.active_call import ActiveCall
-from agentd.worker.call.builtin_processors import BuiltinProcessors
-from agentd.worker.call.canvas_steps import bind
+from agentd.worker.assignment_watcher import AssignmentWatcher
+from agentd.worker.call.active_call import ActiveCall, CallState
 from agentd.worker.call.joins import is_gathered
-from agentd.worker.call.routing import CallEnd
 from agentd.worker.commit.batches import CommitterCallbacks, commit_of, unrun_commits
 from agentd.worker.commit.committer import Committer
 from agentd.worker.commit.long_calls import LongCalls
-from agentd.worker.executors.executor_manager import ExecutorCallbacks, ExecutorManager
+from agentd.worker.executors.executor import EndedCall, Executor, ExecutorCallbacks
+from agentd.worker.executors.executor_manager import ExecutorManager
 from agentd.worker.executors.executor_setup import make_executor, needs_new_executors, tasks_of
-from agentd.worker.executors.executors import Executor
 from agentd.worker.executors.loaded_files import LoadedCode
-from agentd.worker.executors.outcomes import cancelled
 from agentd.worker.idle_timer import IdleTimer
 from agentd.worker.inbox import Inbox
-from agentd.worker.intake.cancellations import Cancellations
+from agentd.worker.intake.admission import Admission, Decisions
 from agentd.worker.intake.consumer import MAX_GATHERED, Consumer
 from agentd.worker.intake.handover import Handover
-from agentd.worker.intake.paused_schedules import end_if_paused
-from agentd.worker.intake.rate import TokenBucket
-from agentd.worker.intake.triage import Key, Triage, TriagedBatch, key_of
+from agentd.worker.intake.triage import Key, Triage, key_of
 from agentd.worker.shutdown import Shutdown
 from agentd.worker.status_report import StatusReporter, is_paused, snapshot
 from agentd.worker.wakeup import Wakeup
 from flowctl.broker.base import Broken, Delivery
-from flowctl.model.calls.canvas import BOUND
-from flowctl.model.calls.messages import Outgoing
+from flowctl.model.calls.messages import Failure, Outgoing
 from flowctl.model.cluster.placement import Assignment
-from flowctl.model.networks.flow import Task
 from flowctl.services.control import Control
 
 log = logging.getLogger(__name__)
@@ -52,6 +42,11 @@ log = logging.getLogger(__name__)
 TICK, IDLE_TICK = 0.5, 2.0
 """Seconds between ticks: after any event, and else."""
 COMMIT_SECONDS = 30.0
+EAGER_MEAN = 0.05
+"""Mean seconds of calls from which the time of the broker does not matter, and no step is eager."""
+EAGER_HELD = 1.0
+"""Seconds after a delivery at which the next step is published again."""
+_RELEASED = CallState.RELEASED  # to look up a member takes as long as a call of a function
 
 
 class Worker:
@@ -62,61 +57,66 @@ class Worker:
         self._selector = selectors.DefaultSelector()
         self._wakeup = Wakeup(self._selector, identity.wakeup_pipe, lambda: self._committer.wake())
         self._inbox = Inbox(self._wakeup.ring, self._after_other_thread)
-        post, run = self._inbox.post, self._inbox.run
-        reports = ExecutorCallbacks(
-            self._on_ended, self._on_returned, self._on_ready, self._on_broken
-        )
-        self._executors = ExecutorManager(self._selector, self._make_executor, reports, self._clock)
-        self._code = LoadedCode(self._executors.pool, identity.status, control.clock)
-        self._ended_runs = Cancellations()
-        self._triage = Triage(identity, self._clock, self._ended_runs, control.has_accounts)
-        self._builtin = BuiltinProcessors(self._clock)
-        self._long_calls = LongCalls(identity.worker, self._clock)
+        self.shutdown = Shutdown(self._clock, self._tick_now)
         self._reporter = StatusReporter(identity.status)
-        self._ready: deque[ActiveCall] = deque()
         self._in_flight: dict[Key, ActiveCall] = {}
-        """All calls that were delivered and are not acknowledged yet."""
-        self._rate = TokenBucket(None)
+        """All calls that were received and are not released yet."""
         self._assignment: Assignment | None = None
         self._setup: Assignment | None = None
         """The assignment with which executors start; the first one is known before it applies."""
-        self._consumer = Consumer(
-            control.broker,
-            identity.worker,
-            control.clock,
-            receive=lambda batch: run(partial(self._receive, batch, self._clock.monotonic())),
-            on_state=lambda up, why: post(lambda: self._set_broker_state(up, why)),
-        )
-        self._handover = Handover(control, self._consumer, self._in_flight.values())
         self._is_crowded = False
         """Whether calls with complete gathers wait while every executor is in a long call."""
-        self._tasks: tuple[Task, ...] = ()
-        self.shutdown = Shutdown(self._clock, self._tick_now)
-        self._next_tick, self._recall_at, self._timeout_at, self._prefetch = 0.0, inf, inf, 0
-        self._watcher = AssignmentWatcher(
+        self._next_tick, self._supervise_at, self._timeout_at, self._prefetch = 0.0, inf, inf, 0
+        self._callbacks = ExecutorCallbacks(
+            self._on_ended, self._on_returned, self._on_ready, self._on_broken
+        )
+        self._executors = ExecutorManager(
+            self._selector, self._make_executor, self._callbacks, self._clock
+        )
+        self._code = LoadedCode(self._executors.pool, identity.status, self._clock)
+        self._triage = Triage(identity, self._clock, control.has_accounts)
+        self._admission = Admission(self._executors, self._clock)
+        self._long_calls = LongCalls(identity.worker, self._clock)
+        self._consumer = self._make_consumer(control)
+        self._handover = Handover(control, self._consumer, self._in_flight.values())
+        self._watcher = self._make_watcher(control)
+        self._idle = IdleTimer(self._clock, has_agent=lambda: self._watcher.may_end)
+        self._committer = self._make_committer(control)
+
+    def _make_consumer(self, control: Control) -> Consumer:
+        run, now = self._inbox.run, self._clock.monotonic
+        return Consumer(
+            control.broker,
+            self._identity.worker,
+            self._clock,
+            receive=lambda batch: run(partial(self._receive, batch, now())),
+            on_state=self._inbox.posting(self._set_broker_state),
+        )
+
+    def _make_watcher(self, control: Control) -> AssignmentWatcher:
+        posting = self._inbox.posting
+        return AssignmentWatcher(
             control,
-            identity,
-            assign=lambda assignment: post(lambda: self._assign(assignment)),
-            drop=lambda *found: post(partial(self._drop, *found)),
-            trouble=lambda why: post(lambda: self._set_error("follower", why)),
+            self._identity,
+            assign=posting(self._assign),
+            drop=posting(self._drop),
+            trouble=posting(partial(self._set_error, "watcher")),
             is_notified=self._wakeup.is_connected,
-            prepare=lambda assignment: post(lambda: self._set_up_executors(assignment)),
+            prepare=posting(self._set_up_executors),
         )
-        self._idle = IdleTimer(control.clock, has_agent=lambda: self._watcher.may_end)
-        self._committer = Committer(
-            control,
-            CommitterCallbacks(
-                run=lambda items: post(lambda: self._ready.extend(items)),
-                run_step=lambda *step: self._inbox.attempt(partial(self._run_step, *step)),
-                release=lambda items: run(lambda: self._release(items)),
-                trouble=lambda why: post(lambda: self._set_error("keeper", why)),
-                full=lambda queue: post(lambda: self._reporter.wait_for(queue)),
-                tick=self._watcher.tick,
-                pace=lambda: self._watcher.pace,
-            ),
-            identity.worker,
-            self._consumer,
+
+    def _make_committer(self, control: Control) -> Committer:
+        inbox = self._inbox
+        callbacks = CommitterCallbacks(
+            run=inbox.posting(self._admit),
+            run_step=lambda *step: inbox.attempt(partial(self._run_step, *step)),
+            release=lambda calls: inbox.run(partial(self._release, calls)),
+            trouble=inbox.posting(partial(self._set_error, "committer")),
+            full=inbox.posting(self._reporter.wait_for),
+            tick=self._watcher.tick,
+            pace=lambda: self._watcher.pace,
         )
+        return Committer(control, callbacks, self._identity.worker, self._consumer)
 
     def _tick_now(self) -> None:
         self._next_tick = 0.0
@@ -157,57 +157,22 @@ class Worker:
         return self._next_work()
 
     def _proceed(self) -> None:
-        if self._ready:
-            self._dispatch()
-        self._recall_at = self._executors.recall()
+        if self._admission.waiting:
+            self._admit(())
+        self._supervise_at = self._executors.supervise()
         self._consumer.send_due_acks()
 
     def _next_work(self) -> float:
         """Return when there is something to do without an event."""
-        times = [self._next_tick, self._recall_at, self._consumer.acks_due]
+        times = [self._next_tick, self._supervise_at, self._consumer.acks_due]
         if limit := self._timeout():
             self._timeout_at = self._executors.timeout_due(limit)
             times.append(self._timeout_at)
-        if self._ready and (wait := self._rate.wait(now := self._clock.monotonic())):
+        if self._admission.waiting and (
+            wait := self._admission.delay(now := self._clock.monotonic())
+        ):
             times.append(now + wait)
         return min(times)
-
-    def _dispatch(self) -> None:
-        touched: dict[int, Executor] = {}
-        now, pool = self._clock.monotonic(), self._executors.pool
-        answered: list[tuple[ActiveCall, CallEnd]] = []
-        while self._ready and not self._rate.wait(now):
-            item = self._ready[0]
-            if outcome := self._answer(item):
-                answered.append((item, outcome))
-            elif self._committer.may_run(item, pool) and (executor := self._executors.take(item)):
-                touched[executor.number] = executor
-            else:
-                break
-            self._ready.popleft()
-            self._rate.take()
-        if answered:
-            self._on_ended(answered)
-        for executor in touched.values():
-            pool.flush(executor)
-        if touched and self._idle.begin():
-            self._set_prefetch()
-
-    def _answer(self, item: ActiveCall) -> CallEnd | None:
-        """Return the outcome of a call that needs no executor, else None."""
-        if self._ended_runs.covers(item.message):
-            return cancelled(item, self._clock)
-        if item.message.scheduled and (
-            outcome := end_if_paused(item, self._assignment, self._clock.now())
-        ):
-            return outcome
-        if item.input.content_type == BOUND and self._executors.pool.serving():
-            bind(item, arguments_of(self._tasks, item.route.socket.spec.task))
-        if item.checked or item.route.socket.name not in self._builtin.concerns:
-            return None
-        outcome = self._builtin.answer(item, arguments_of(self._tasks, item.route.socket.spec.task))
-        item.checked = outcome is None
-        return outcome
 
     # Assignment
 
@@ -218,10 +183,8 @@ class Worker:
             self.shutdown.begin()
             return
         self._triage.assign(assignment)
-        self._builtin.assign(assignment.processor.spec, assignment.sockets)
-        if (limits := (assignment.processor.spec.rate, assignment.workers)) != self._rate.limits:
-            self._rate = TokenBucket(*limits)
-            self._give_back()  # there may be more calls than the new rate lets start soon
+        if self._admission.assign(assignment):
+            self._give_back()  # there may be more calls than the new limits let start soon
         gathers = {plug.queue for plug in assignment.inbound if plug.spec.gather}
         self._consumer.consume(self._triage.queues(), gathers)
         self._set_up_executors(assignment)
@@ -239,29 +202,27 @@ class Worker:
 
     def _drop(self, ended: Sequence[str], position: int, is_all: bool) -> None:
         """Cancel these calls, runs and canvases here; other deliveries are dropped on arrival."""
-        self._ended_runs.start(ended, position, self._in_flight, is_all=is_all)
+        self._admission.cancellations.start(ended, position, self._in_flight, is_all=is_all)
         self._end_cancelled()
 
     def _end_cancelled(self) -> None:
         """End the cancelled calls that are held here; confirm when all of them are released."""
-        covers = self._ended_runs.covers
-        self._executors.cancel(covers)
-        if waiting := [item for item in self._ready if covers(item.message)]:
-            self._ready = deque(item for item in self._ready if not covers(item.message))
-            self._on_ended([(item, cancelled(item, self._clock)) for item in waiting])
-        if position := self._ended_runs.confirmed(self._in_flight):
+        cancellations = self._admission.cancellations
+        self._executors.cancel(cancellations.covers)
+        self._carry_out(self._admission.withdraw_cancelled())
+        if position := cancellations.confirmed(self._in_flight):
             self._watcher.confirm(position)
             self._committer.wake()
 
-    def _make_executor(self, number: int, now: float) -> Executor | None:
+    def _make_executor(self, number: int) -> Executor | None:
         assert self._setup is not None  # the pool starts none before the first assignment
         self._code.starting(number, self._setup)
-        return make_executor(self._setup, self._identity, number, now)
+        return make_executor(self._setup, self._identity, self._callbacks, self._clock, number)
 
     def _timeout(self) -> float:
         return self._setup.processor.spec.timeout if self._setup else 0.0
 
-    # Deliveries
+    # Calls
 
     def _receive(self, batch: Sequence[Delivery | Broken], delivered: float) -> None:
         self._idle.restart()
@@ -270,66 +231,96 @@ class Worker:
             self._consumer.nack(found.unbound)
         if found.duplicates:
             self._consumer.ack(found.duplicates)
+        if found.unreadable:
+            self._in_flight |= {key_of(call.message): call for call, _ in found.unreadable}
+            self._commit_unrun((), found.unreadable)
         self._in_flight |= found.calls
-        self._ready.extend(found.run)
-        if found.look:
-            self._committer.look(found.look)
-        if found.arrive and (arrivals := found.arrivals(self._tasks)):
-            self._committer.arrive(arrivals)
-        if found.absent or found.refused:
-            self._refuse(found)
-        if found.ended:
-            self._on_ended([(item, cancelled(item, self._clock)) for item in found.ended])
+        self._admit(found.calls.values())
 
     def _run_step(self, previous: ActiveCall, step: Outgoing) -> bool:
-        """Accept the next step of a canvas without the broker, if it can start at once."""
-        now = self._clock.monotonic()
-        if not self._prefetch or self._ready or self.shutdown.has_begun or self._rate.wait(now):
-            return False
-        may_follow = eager_steps.may_follow(previous, self._executors, now)
-        if item := self._triage.eager(step, self._in_flight) if may_follow else None:
-            eager_steps.pass_delivery(previous, item)
-            self._idle.restart()
-            self._in_flight[key_of(item.message)] = item
-            self._ready.append(item)
-        return item is not None
+        """Receive the next step of a canvas without the broker; return False if it is better published.
 
-    def _refuse(self, found: TriagedBatch) -> None:
-        for _ in found.refused:
+        Its message stays in the outbox until its outcome is committed, so the scheduler publishes it after a
+        crash. It takes over the delivery of the step before it, so that the queues do not look empty.
+        """
+        now = self._clock.monotonic()
+        is_short = self._executors.pace.mean < EAGER_MEAN and now - previous.delivered < EAGER_HELD
+        if not (is_short and self._is_free(now)):
+            return False
+        if (call := self._triage.eager(step, self._in_flight)) is None:
+            return False
+        call.tags, call.delivered = previous.take_tags(), previous.delivered
+        self._idle.restart()
+        self._in_flight[key_of(call.message)] = call
+        self._admit((call,))
+        return True
+
+    def _is_free(self, now: float) -> bool:
+        """Return whether this worker accepts calls, and nothing would delay the next one."""
+        is_consuming = self._prefetch > 0 and not self.shutdown.has_begun
+        is_delayed = self._admission.waiting or self._admission.delay(now)
+        return is_consuming and not is_delayed and self._executors.has_room()
+
+    def _admit(self, calls: Iterable[ActiveCall]) -> None:
+        """Pass calls through the admission, which is the only way to an executor."""
+        decisions = self._admission.admit(calls, self._clock.monotonic())
+        has_started = self._executors.flush()
+        self._carry_out(decisions)
+        if has_started and self._idle.begin():
+            self._set_prefetch()
+
+    def _carry_out(self, decisions: Decisions) -> None:
+        if decisions.lookups:
+            self._committer.look(decisions.lookups)
+        if decisions.arrivals:
+            self._committer.arrive(decisions.arrivals)
+        if decisions.starts:
+            self._committer.count_starts(decisions.starts)
+        if decisions.skipped or decisions.refused:
+            self._commit_unrun(decisions.skipped, decisions.refused)
+        if decisions.ended:
+            self._on_ended(decisions.ended)
+
+    def _commit_unrun(
+        self, skipped: Sequence[ActiveCall], refused: Sequence[tuple[ActiveCall, Failure]]
+    ) -> None:
+        for _ in refused:
             self._reporter.count(failed=True)
-        self._committer.commit(unrun_commits(found.absent, found.refused, self._clock.now()))
+        self._committer.commit(unrun_commits(skipped, refused, self._clock.now()))
 
     def _release(self, items: Sequence[ActiveCall]) -> None:
         for item in items:
+            if item.state is not _RELEASED:  # the committer repeats its steps after an outage
+                item.move(_RELEASED)
             if self._in_flight.get(key := key_of(item.message)) is item:
                 del self._in_flight[key]
         # Duplicates that arrived since the acknowledgement.
         if late := [tag for item in items if item.tags for tag in item.take_tags()]:
             self._consumer.ack(late)
-        if self._ended_runs.unconfirmed:
+        if self._admission.cancellations.unconfirmed:
             self._end_cancelled()
         if self.shutdown.has_begun and not self._in_flight:
             self._tick_now()
 
     # Callbacks of the executor manager
 
-    def _on_ended(self, ended: Sequence[tuple[ActiveCall, CallEnd]]) -> None:
+    def _on_ended(self, ended: Sequence[EndedCall]) -> None:
         for _, outcome in ended:
             self._reporter.count(failed=outcome.failure is not None)
         commits = [commit_of(item, outcome) for item, outcome in ended]
-        self._committer.commit(commits, self._executors.linger(commits, self._ready))
+        self._committer.commit(commits, self._executors.linger(commits, self._admission.waiting))
         # Calls turned out to be shorter than assumed
         if 2 * self._prefetch < self._executors.window():
             self._set_prefetch()
 
     def _on_returned(self, items: Sequence[ActiveCall]) -> None:
-        self._ready.extendleft(reversed(items))
+        self._admission.put_back(items)
 
     def _on_ready(self, head: dict[str, Any]) -> None:
         self._reporter.blame("")
         self._code.ready()
-        if (tasks := tasks_of(head, self._setup)) != self._tasks:
-            self._tasks = tasks
+        if (tasks := tasks_of(head, self._setup)) != self._admission.tasks:
+            self._admission.tasks = tasks
             self._watcher.show_tasks(tasks)
             self._committer.wake()
         self._tick()
@@ -351,19 +342,23 @@ class Worker:
             self._executors.cut_short()
         self._executors.maintain(self._timeout())
         self._set_prefetch()
-        begun, claims = self._long_calls.due(self._executors.running(), now)
-        # Events that the committer cannot write yet stay with their call, which holds a limited number.
-        telling = [] if self._committer.is_behind else self._executors.running()
-        told = [event for item in telling if item.begun for event in item.emitted.give()]
-        if begun or claims or told:
-            self._committer.begin(begun, claims, told)
+        self._record_running(now)
         self._report()
         if not self.shutdown.has_begun:
             self._end_if_idle(now)
 
+    def _record_running(self, now: float) -> None:
+        running = self._executors.running()
+        begun, claims = self._long_calls.due(running, now)
+        # Events that the committer cannot write yet stay with their call, which holds a limited number.
+        shown = [] if self._committer.is_behind else [call for call in running if call.is_recorded]
+        emitted = [event for call in shown for event in call.emitted.give()]
+        if begun or claims or emitted:
+            self._committer.begin(begun, claims, emitted)
+
     def _end_if_idle(self, now: float) -> None:
         # The next worker could run a call at once, so this one must be allowed to do so.
-        is_busy = self._in_flight or not self._executors.pool.is_idle or self._rate.wait(now)
+        is_busy = self._in_flight or not self._executors.pool.is_idle or self._admission.delay(now)
         if self._idle.is_over(self._assignment, is_free=not (is_busy or self._reporter.trouble)):
             self._reporter.is_idle = True
             self.shutdown.begin()
@@ -375,19 +370,20 @@ class Worker:
         idle = self._handover.check() or closed or is_ending or bool(self._reporter.reason)
         stuck, running = self._executors.is_stuck(), self._executors.running()
         # A claimed call is acknowledged, so the broker does not count it, though its executor is busy.
-        held = max(0, self._executors.window() - sum(item.claimed for item in running))
-        held = min(held, self._rate.window(len(running), TICK), self._idle.window(mine))
+        claimed = sum(call.state is CallState.CLAIMED for call in running)
+        held = max(0, self._executors.window() - claimed)
+        held = min(held, self._admission.rate.window(len(running), TICK), self._idle.window(mine))
         # While every executor is in a long call, further deliveries would only wait.
         self._prefetch = 0 if idle or stuck else held
-        self._is_crowded = stuck and (self._is_crowded or any(map(is_gathered, self._ready)))
+        waiting = self._admission.waiting
+        self._is_crowded = stuck and (self._is_crowded or any(map(is_gathered, waiting)))
         self._consumer.window(self._prefetch, 0 if idle or self._is_crowded else MAX_GATHERED)
         if idle or stuck:
             self._give_back()
 
     def _give_back(self) -> None:
         """Return calls that have not started, so that other workers may run them."""
-        if self._ready:
-            items, self._ready = list(self._ready), deque()
+        if items := self._admission.withdraw():
             self._committer.give_up(items)
             self._consumer.nack([tag for item in items for tag in item.take_tags()])
             self._release(items)
@@ -407,7 +403,7 @@ class Worker:
             self._set_prefetch()
         else:  # the broker redelivers everything, perhaps to other workers
             self._give_back()
-            self._committer.lease(call for e in self._executors.pool for call in e.calls)
+            self._committer.lease(self._executors.calls())
 
     def _close(self) -> None:
         self._set_prefetch()

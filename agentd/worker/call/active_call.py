@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import datetime
+from enum import StrEnum
 
 from msgspec import Struct, field
 
@@ -19,6 +20,44 @@ DOUBTED_AFTER = 3
 """Redeliveries of a message after which its call is suspect."""
 
 
+class CallState(StrEnum):
+    """The stage of a call in its worker. The committer's thread never changes it."""
+
+    RECEIVED = "received"
+    JOINING = "joining"  # the committer stores its value in a join
+    LOOKING_UP = "looking up"  # the committer checks whether it has ended or runs elsewhere
+    WAITING = "waiting"  # for its turn
+    SUSPECT = "suspect"  # its input is valid; it waits for a free executor
+    COUNTING = "counting"  # the committer records the start of a suspect call
+    READY = "ready"  # its input is valid; any executor may take it
+    QUEUED = "queued"  # in an executor, behind a running call
+    RUNNING = "running"
+    SHOWN = "shown"  # running, and recorded as such
+    CLAIMED = "claimed"  # shown, and held by a claim instead of its delivery
+    ENDED = "ended"  # the committer records its outcome and sends what follows
+    RELEASED = "released"  # acknowledged, or returned to its queue
+
+
+_S = CallState
+TRANSITIONS: dict[CallState, set[CallState]] = {
+    _S.RECEIVED: {_S.WAITING, _S.JOINING, _S.LOOKING_UP, _S.ENDED},
+    _S.JOINING: {_S.WAITING, _S.RELEASED},
+    _S.LOOKING_UP: {_S.WAITING, _S.RELEASED},
+    _S.WAITING: {_S.READY, _S.SUSPECT, _S.ENDED, _S.RELEASED},
+    _S.SUSPECT: {_S.COUNTING, _S.ENDED, _S.RELEASED},
+    _S.COUNTING: {_S.READY, _S.ENDED, _S.RELEASED},
+    _S.READY: {_S.RUNNING, _S.QUEUED, _S.ENDED, _S.RELEASED},
+    _S.QUEUED: {_S.RUNNING, _S.READY},
+    _S.RUNNING: {_S.SHOWN, _S.ENDED},
+    _S.SHOWN: {_S.CLAIMED, _S.ENDED},
+    _S.CLAIMED: {_S.ENDED},
+    _S.ENDED: {_S.RELEASED},
+    _S.RELEASED: set(),
+}
+"""The states that may follow each state."""
+_RUNNING = CallState.RUNNING  # to look up a member takes as long as a call of a function
+
+
 class ActiveCall(Struct):
     """One delivery that becomes one execution."""
 
@@ -27,14 +66,14 @@ class ActiveCall(Struct):
     message: Message
     route: Route
     received_at: datetime
+    state: CallState = CallState.RECEIVED
+    """Changed only by `move`."""
     input: Value = NULL
     """The input of the function; a join combines it from several messages."""
     named: bool = False
     """The body is an object of argument names and values."""
     parts: tuple[tuple[str, str, int], ...] = ()
     """Name, content type and length of the values in the body, if a join contains bytes."""
-    checked: bool = False
-    """Whether it was validated against the schemas of its socket."""
     gathers: tuple[Gather, ...] | None = None
     """The scatters that its outputs belong to, if a gather ended some."""
     joined: tuple[Message, ...] = ()
@@ -57,14 +96,25 @@ class ActiveCall(Struct):
     """Another consumer may have received it and may still run it."""
     suspect: bool = False
     """It was redelivered so often that it may crash its worker: its start is recorded first."""
-    begun: bool = False
-    """Its record has the status running."""
     is_recorded: bool = False
-    """Its worker died while it ran: the start of this attempt is already on record."""
-    claimed: bool = False
-    """It is, or is about to be, held by a lease in the database."""
+    """The start of this attempt is on record, by this worker or by one that died."""
     outbox_entry: Outgoing | None = None
     """For an eager step, its message, which stays in the outbox instead of being published."""
+
+    def move(self, state: CallState) -> None:
+        """Change its state.
+
+        Raises:
+            RuntimeError: `TRANSITIONS` does not allow it.
+        """
+        if state not in TRANSITIONS[self.state]:
+            raise RuntimeError(f"call {self.message.id} is {self.state} and cannot become {state}")
+        self.state = state
+
+    def start(self, now: float, at: datetime) -> None:
+        """Move it to RUNNING; `now` is in monotonic seconds."""
+        self.move(_RUNNING)
+        self.started, self.started_at = now, at
 
     @property
     def may_be_duplicate(self) -> bool:
@@ -84,7 +134,7 @@ class ActiveCall(Struct):
         After a lost connection it is the same delivery again, and replaces the old one. For an eager step
         it replaces the entry in the outbox, which somebody has published.
         """
-        if self.outbox_entry is not None and not self.claimed:
+        if self.outbox_entry is not None and self.state is not CallState.CLAIMED:
             self.outbox_entry = None
             valid = [tag for tag in self.take_tags() if tag[0] == delivery.tag[0]]
             self.tags += [*valid, delivery.tag]

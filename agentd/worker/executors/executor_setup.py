@@ -17,7 +17,10 @@ from agentd.provisioning.allowed_sources import check_assignment
 from agentd.worker.call.builtin_processors import overrides
 from agentd.worker.call.masking import Mask
 from agentd.worker.executors import spare_executor
-from agentd.worker.executors.executors import Executor, Launch
+from agentd.worker.executors.executor import Executor, ExecutorCallbacks
+from agentd.worker.executors.process import ExecutorProcess, Launch
+from agentd.worker.executors.serial import SerialExecutor
+from flowctl.clock import Clock
 from flowctl.model.calls.values import MAX_RESULT
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Argument, ProcessorSpec, SourceKind, Task
@@ -84,9 +87,21 @@ def scratch_of(identity: Identity) -> Path:
 
 
 def make_executor(
-    assignment: Assignment, identity: Identity, number: int, now: float
+    assignment: Assignment,
+    identity: Identity,
+    callbacks: ExecutorCallbacks,
+    clock: Clock,
+    number: int,
 ) -> Executor | None:
-    """Start an executor and send its setup; None while too few GPUs are free for it.
+    """Start an executor of the kind that the processor needs, or return None as `start_process` does."""
+    process = start_process(assignment, identity, number, clock.monotonic())
+    return SerialExecutor(process, callbacks, clock) if process else None
+
+
+def start_process(
+    assignment: Assignment, identity: Identity, number: int, now: float
+) -> ExecutorProcess | None:
+    """Start the process of an executor and send its setup; None while too few GPUs are free for it.
 
     Raises:
         OSError: it cannot be started.
@@ -98,35 +113,24 @@ def make_executor(
     spec = assignment.processor.spec
     check_environment(spec, identity)
     variables = executor_variables(assignment, identity.secret_keys)
-    if executor := spare_executor.take(spec, identity):
-        executor.number, executor.since = number, now
-        return _set_up_spare(executor, assignment, identity)
     gpus = assign(Path(identity.status).parent, spec.resources.gpu, identity.token)
     if gpus is None:
         return None
     env = variables.values | gpus.variables(is_contained=bool(spec.container.image))
     try:
         launch, scratch = _launcher(spec, identity, env)
-        executor = Executor(number, launch, now, spec.memory)
+        spare = spare_executor.take(spec, identity)
+        process = spare or ExecutorProcess(number, launch, now, spec.memory)
     except BaseException:
         gpus.release()
         raise
-    executor.gpus = gpus
-    executor.mask = Mask(variables.secrets)
-    executor.send(Kind.SETUP, setup_of(assignment, identity) | {"scratch": scratch})
-    return executor
-
-
-def _set_up_spare(executor: Executor, assignment: Assignment, identity: Identity) -> Executor:
-    """Send the setup to an executor that was started before its folder existed."""
-    setup = setup_of(assignment, identity)
-    try:
-        scratch_of(identity).mkdir(exist_ok=True)
-    except OSError:
-        executor.close()
-        raise
-    executor.send(Kind.SETUP, setup | {"cwd": setup["cwd"] or setup["scratch"]})
-    return executor
+    process.number, process.since = number, now
+    process.gpus, process.mask = gpus, Mask(variables.secrets)
+    setup = setup_of(assignment, identity) | {"scratch": scratch}
+    if spare:  # it was started before its folder existed
+        setup["cwd"] = setup["cwd"] or scratch
+    process.send(Kind.SETUP, setup)
+    return process
 
 
 def _launcher(spec: ProcessorSpec, identity: Identity, env: dict[str, str]) -> tuple[Launch, str]:

@@ -53,10 +53,12 @@ class LoadedCode:
 
     def ready(self) -> None:
         """Retire the executors with other files than the newest serving one."""
-        alive = {executor.number for executor in self._pool}
+        alive = {executor.process.number for executor in self._pool}
         self._files = {number: files for number, files in self._files.items() if number in alive}
         serving = sorted(
-            executor.number for executor in self._pool.serving() if executor.number in self._files
+            executor.process.number
+            for executor in self._pool.serving()
+            if executor.process.number in self._files
         )
         if not serving:
             return
@@ -75,7 +77,7 @@ class LoadedCode:
         self._replaced_at.append(now)
         log.warning("%s changed: replacing all executors", changed)
         for executor in self._pool:
-            if executor.number in outdated:
+            if executor.process.number in outdated:
                 self._pool.retire(executor)
 
     def _record(self, files: CodeFiles) -> None:

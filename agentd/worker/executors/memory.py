@@ -51,6 +51,7 @@ class MemoryMonitor:
         self._group = limit_memory(process.pid, limit) if limit and process.pid else None
         self._used = self._loaded = self._before = self._refused = 0
         self._call: ActiveCall | None = None
+        self._has_exceeded = False
 
     def is_over(self, now: float, call: ActiveCall | None = None) -> bool:
         """Measure; return whether the executor exceeds its limit while it runs `call`."""
@@ -66,8 +67,8 @@ class MemoryMonitor:
         return self._used > self.limit
 
     def was_enforced(self, call: ActiveCall | None) -> bool:
-        """Return whether the kernel ended the executor during `call` because of its limit."""
-        if self._group is None or not self._group.has_exceeded():
+        """Return whether the kernel ended the executor during `call` because of its limit; after `close`."""
+        if not self._has_exceeded:
             return False
         self._begin(call)
         self._used, self._refused = self.limit, int(self.limit * _REFUSED)
@@ -76,6 +77,7 @@ class MemoryMonitor:
     def close(self) -> None:
         """Remove the control group of the executor, which has ended."""
         if self._group:
+            self._has_exceeded = self._group.has_exceeded()
             self._group.remove()
 
     def _begin(self, call: ActiveCall | None) -> None:

@@ -12,6 +12,7 @@ from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.emitted_events import emission
 from agentd.worker.call.routing import CallEnd, CallOutput
 from agentd.worker.call.transcript import Transcript
+from agentd.worker.intake.cancellations import CANCELLED
 from flowctl.clock import Clock
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.messages import Failure
@@ -87,7 +88,7 @@ def too_many_outputs(item: ActiveCall, clock: Clock) -> CallEnd | None:
 
 def cancelled(item: ActiveCall, clock: Clock) -> CallEnd:
     """Return the outcome of a cancelled call."""
-    return _ended(item, Failure(type="cancelled", message="cancelled by a user"), clock)
+    return _ended(item, CANCELLED, clock)
 
 
 def cut_short(item: ActiveCall, clock: Clock) -> CallEnd:

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import logging
 import selectors
 from collections.abc import Callable, Iterator
 from itertools import count
 
 from agentd.execution.frames import Kind
-from agentd.worker.call.active_call import ActiveCall
-from agentd.worker.executors.executors import Executor, Phase
-from agentd.worker.intake.prefetch import AHEAD_SECONDS
+from agentd.worker.executors.executor import Executor
+from agentd.worker.executors.process import ExecutorProcess, Phase
 from flowctl.system.backoff import Backoff
+
+log = logging.getLogger(__name__)
 
 START_LIMIT = 60.0
 """Seconds that loading the code may take."""
@@ -18,13 +20,15 @@ STOP_LIMIT = 30.0
 """Seconds that an idle executor may take to exit."""
 _BACKOFF = Backoff(1.0, 300.0)
 """First and longest delay, in seconds, after a failed start."""
+# To look up a member takes as long as a call of a function.
+_READY, _RETIRING = Phase.READY, Phase.RETIRING
 
 
 class Pool:
-    """Starts, watches and stops executors; does not distribute calls."""
+    """Starts, watches and stops the processes of executors."""
 
     def __init__(
-        self, selector: selectors.BaseSelector, make: Callable[[int, float], Executor | None]
+        self, selector: selectors.BaseSelector, make: Callable[[int], Executor | None]
     ) -> None:
         self._selector = selector
         self._make = make
@@ -34,7 +38,7 @@ class Pool:
         self.failures = 0
         """Number of consecutive failed starts."""
         self._not_before = 0.0
-        self._leaving: list[Executor] = []
+        self._leaving: list[ExecutorProcess] = []
         """Ended executors that left processes, which may still use their GPUs."""
         self.is_waiting = False
         """Whether an executor cannot start because its GPUs are still in use."""
@@ -46,7 +50,7 @@ class Pool:
 
     def __contains__(self, executor: Executor) -> bool:
         """Return whether an executor was not removed yet."""
-        return executor.number in self._executors
+        return executor.process.number in self._executors
 
     def has_executors(self) -> bool:
         """Return whether any executor is alive."""
@@ -54,114 +58,108 @@ class Pool:
 
     def serving(self) -> list[Executor]:
         """Return the executors that accept calls."""
-        return [e for e in self._executors.values() if e.phase is Phase.READY]
+        return [e for e in self._executors.values() if e.process.phase is _READY]
 
     def within_size(self) -> list[Executor]:
         """Return the executors that may have calls now.
 
-        A retiring one keeps its place until its call ends, so that the concurrency is not exceeded.
+        A retiring one keeps its place until its calls end, so that the concurrency is not exceeded.
         """
         serving = self.serving()
         if len(serving) == len(self._executors):
             return serving
-        retiring = [e for e in self.working() if e.phase is Phase.RETIRING]
-        serving.sort(key=lambda e: not e.calls)
+        retiring = [executor for executor in self._in_phase(_RETIRING) if executor.calls]
+        serving.sort(key=lambda executor: not executor.calls)
         return retiring + serving[: max(0, self.size - len(retiring))]
 
     @property
     def is_idle(self) -> bool:
         """Whether all desired executors serve and none has a call."""
-        return len(self._executors) == self.size and all(e.serves and not e.calls for e in self)
+        return len(self._executors) == len(self.serving()) == self.size and not self.working()
 
     def working(self) -> list[Executor]:
         """Return the executors with a call."""
         return [executor for executor in self._executors.values() if executor.calls]
 
+    def _in_phase(self, *phases: Phase) -> list[Executor]:
+        return [e for e in self._executors.values() if e.process.phase in phases]
+
     def adjust(self, now: float) -> None:
         """Start missing executors and retire surplus ones."""
         if self._is_stopped:
             return
-        current = [e for e in self if e.phase in (Phase.STARTING, Phase.READY)]
+        current = self._in_phase(Phase.STARTING, Phase.READY)
         surplus = max(0, len(current) - self.size)
-        for executor in sorted(current, key=lambda e: len(e.calls))[:surplus]:
+        for executor in sorted(current, key=lambda executor: len(executor.calls))[:surplus]:
             self.retire(executor)
         if now < self._not_before:
             return
-        self._leaving = [executor for executor in self._leaving if not executor.release_gpus()]
+        self._leaving = [process for process in self._leaving if not process.release_gpus()]
         # After a failure start one first: a broken import must not cause many failing starts.
         # The next call must not run beside one that still cleans up.
-        missing = self.size - len(current) - sum(e.phase is Phase.INTERRUPTED for e in self)
+        missing = self.size - len(current) - len(self._in_phase(Phase.INTERRUPTED))
         count = min(missing, 1) if self.failures else missing
-        self.is_waiting = not all(self._start(now) for _ in range(count))
+        self.is_waiting = not all(self._start() for _ in range(count))
 
     def retire(self, executor: Executor) -> None:
         """Give the executor no more calls; it stops after its present ones."""
-        executor.phase = Phase.RETIRING
+        executor.process.phase = Phase.RETIRING
         self.stop_if_idle(executor)
 
     def stop_if_idle(self, executor: Executor) -> None:
         """Stop a retiring executor if it has no calls left."""
-        if executor.phase is Phase.RETIRING and not executor.calls:
-            executor.send(Kind.STOP, {})
+        if executor.process.phase is _RETIRING and not executor.calls:
+            executor.process.send(Kind.STOP, {})
             self.flush(executor)
 
     def replace_all(self) -> None:
         """Retire all executors; `adjust` starts others with the new setup."""
         self.failures, self._not_before = 0, 0.0
-        for executor in self:
-            if executor.phase in (Phase.STARTING, Phase.READY):
-                self.retire(executor)
+        for executor in self._in_phase(Phase.STARTING, Phase.READY):
+            self.retire(executor)
 
     def stop(self) -> None:
         """Retire all executors and start no others; those that have not loaded the code are killed."""
         self._is_stopped = True
-        for executor in self:
-            if executor.phase is Phase.READY:
-                self.retire(executor)
-            elif executor.phase in (Phase.STARTING, Phase.BROKEN):
-                executor.kill()
-                self.remove_dead(executor)
+        for executor in self.serving():
+            self.retire(executor)
+        for executor in self._in_phase(Phase.STARTING, Phase.BROKEN):
+            executor.process.kill()
+            self.remove_dead(executor)
 
-    def choose(self, ahead: int, now: float, packed: int) -> Executor | None:
-        """Return the least loaded executor that may receive another call, or None.
-
-        Nothing is queued behind a call that has been running for a while, since its duration is
-        unknown. Up to `packed` calls are so short that the next one goes to an executor that has
-        some already: waking another process would cost more.
-        """
-        best, is_crowded = None, len(self._executors) > self.size
+    def choose(self, now: float, ahead: int, packed: int) -> Executor | None:
+        """Return the executor with the best rank for the next call, or None."""
+        best, best_rank, is_crowded = None, 0, len(self._executors) > self.size
         for executor in self.within_size() if is_crowded else self._executors.values():
-            calls = executor.calls
-            if calls and (len(calls) >= ahead or now - calls[0].started >= AHEAD_SECONDS):
-                continue
-            if executor.phase is Phase.READY and (
-                best is None or _rank(len(calls), packed) < _rank(len(best.calls), packed)
-            ):
-                best = executor
+            rank = executor.rank(now, ahead, packed) if executor.process.phase is _READY else None
+            if rank is not None and (best is None or rank < best_rank):
+                best, best_rank = executor, rank
         return best
 
     def flush(self, executor: Executor) -> None:
         """Write pending frames, and wait for the socket if it accepts no more."""
-        if (is_full := executor.flush()) != executor.is_full:
-            executor.is_full = is_full
+        process = executor.process
+        if (is_full := executor.flush()) != process.is_full:
+            process.is_full = is_full
             events = selectors.EVENT_READ | (selectors.EVENT_WRITE if is_full else 0)
-            self._selector.modify(executor.socket, events, (executor, None))
+            self._selector.modify(process.socket, events, (executor, None))
 
-    def late(self, now: float) -> list[Executor]:
-        """Return the executors that have been starting for too long."""
-        return [e for e in self if e.phase is Phase.STARTING and now - e.since > START_LIMIT]
+    def kill_late(self, now: float) -> None:
+        """Kill the executors that take too long to start, or that the user's code keeps from exiting."""
+        for executor in self:
+            process = executor.process
+            if process.phase is Phase.STARTING and now - process.since > START_LIMIT:
+                log.error("executor %d did not start in time", process.number)
+                process.kill()
+            elif process.phase is Phase.RETIRING and not executor.calls:
+                process.free_since = min(process.free_since, now)
+                if now - process.free_since > STOP_LIMIT:
+                    log.warning("killing executor %d: it did not exit in time", process.number)
+                    process.kill()
 
-    def lingering(self, now: float) -> list[Executor]:
-        """Return the executors that were stopped but do not exit, held by the user's code."""
-        free = [e for e in self if e.phase is Phase.RETIRING and not e.calls]
-        for executor in free:
-            executor.free_since = min(executor.free_since, now)
-        return [e for e in free if now - e.free_since > STOP_LIMIT]
-
-    def succeeded(self, executor: Executor, now: float) -> None:
-        """Record that an executor is ready."""
-        if executor.phase is Phase.STARTING:
-            executor.phase, executor.since = Phase.READY, now
+    def succeeded(self, process: ExecutorProcess, now: float) -> None:
+        """Record that a process has loaded the code."""
+        process.phase, process.since = Phase.READY, now
         self.failures, self._not_before = 0, 0.0
 
     def failed(self, now: float) -> float:
@@ -171,30 +169,27 @@ class Pool:
         self._not_before = now + delay
         return delay
 
-    def remove_dead(self, executor: Executor) -> tuple[int, list[ActiveCall]]:
-        """Reap an executor that ended; return its exit status and its remaining calls."""
-        for stream in (executor.socket, executor.stdout, executor.stderr):
+    def remove_dead(self, executor: Executor) -> int:
+        """Reap an executor that ended; return its exit status."""
+        process = executor.process
+        for stream in (process.socket, process.stdout, process.stderr):
             if stream in self._selector.get_map():
                 self._selector.unregister(stream)
-        del self._executors[executor.number]
-        status = executor.close()
-        if not executor.release_gpus():
-            self._leaving.append(executor)
-        return status, list(executor.calls)
+        del self._executors[process.number]
+        status = process.close()
+        if not process.release_gpus():
+            self._leaving.append(process)
+        return status
 
-    def _start(self, now: float) -> bool:
+    def _start(self) -> bool:
         """Start an executor; return whether there were free GPUs for it."""
-        executor = self._make(next(self._numbers), now)
+        executor = self._make(next(self._numbers))
         if executor is None:
             return False
-        self._executors[executor.number] = executor
-        self._selector.register(executor.socket, selectors.EVENT_READ, (executor, None))
-        for name, stream in (("stdout", executor.stdout), ("stderr", executor.stderr)):
+        process = executor.process
+        self._executors[process.number] = executor
+        self._selector.register(process.socket, selectors.EVENT_READ, (executor, None))
+        for name, stream in (("stdout", process.stdout), ("stderr", process.stderr)):
             self._selector.register(stream, selectors.EVENT_READ, (executor, name))
         self.flush(executor)
         return True
-
-
-def _rank(calls: int, packed: int) -> int:
-    """Return the sort key of an executor with so many calls: least first, but packed ones before."""
-    return -calls if calls < packed else calls

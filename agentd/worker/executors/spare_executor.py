@@ -12,7 +12,7 @@ from typing import NamedTuple
 from agentd.execution.fork_requests import allows_spare
 from agentd.execution.identity import Identity
 from agentd.execution.launch import Launched, spawn
-from agentd.worker.executors.executors import Executor
+from agentd.worker.executors.process import ExecutorProcess
 from flowctl.model.networks.flow import ProcessorSpec
 
 log = logging.getLogger(__name__)
@@ -21,7 +21,7 @@ log = logging.getLogger(__name__)
 class SpareExecutor(NamedTuple):
     """An executor that waits for its setup."""
 
-    executor: Executor
+    process: ExecutorProcess
     launched: Launched
     python: str
 
@@ -43,19 +43,19 @@ def start(python: str, token: str) -> None:
         return launched[0]
 
     try:
-        executor = Executor(0, launch, 0.0)
+        process = ExecutorProcess(0, launch, 0.0)
     except OSError as error:
         log.debug("cannot start a spare executor: %s", error)
     else:
-        _waiting.append(SpareExecutor(executor, launched[0], python))
+        _waiting.append(SpareExecutor(process, launched[0], python))
 
 
-def take(spec: ProcessorSpec, identity: Identity) -> Executor | None:
+def take(spec: ProcessorSpec, identity: Identity) -> ExecutorProcess | None:
     """Return it once, if it suits this processor; else end it."""
     if not _waiting:
         return None
     spare = _waiting.pop()
     if spare.suits(spec, identity):
-        return spare.executor
-    spare.executor.close()
+        return spare.process
+    spare.process.close()
     return None

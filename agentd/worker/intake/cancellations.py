@@ -6,9 +6,10 @@ from collections.abc import Iterable, Mapping
 
 from agentd.worker.call.active_call import ActiveCall
 from flowctl.model.calls.canvas import read_pointer
-from flowctl.model.calls.messages import Message
+from flowctl.model.calls.messages import Failure, Message
 from flowctl.model.ids import CallId, alone
 
+CANCELLED = Failure(type="cancelled", message="cancelled by a user")
 Held = Mapping[tuple[CallId, int], ActiveCall]
 """The calls that this worker holds, by ID and attempt."""
 

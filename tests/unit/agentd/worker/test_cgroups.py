@@ -53,14 +53,14 @@ def test_the_call_whose_executor_the_kernel_ended_tells_why(
     first, second = stand.crew.pool
     stand.give([item(route(), call_id="a", body=b"60")])
     (busy,) = [each for each in (first, second) if each.calls]
-    _end_by_kernel(parent, busy.pid, events)
+    _end_by_kernel(parent, busy.process.pid, events)
     stand.turn_until(lambda: stand.ended)
     ((_, outcome),) = stand.ended
-    others = [each.pid for each in stand.crew.pool if each.phase == "ready"]
+    others = stand.crew.pool.serving()
     stand.crew.close()
     assert outcome.failure is not None
     assert (outcome.failure.type, outcome.failure.message) == (kind, message)
-    assert others == [each.pid for each in (first, second) if each is not busy]
+    assert others == [executor for executor in (first, second) if executor is not busy]
 
 
 @pytest.mark.process

@@ -10,8 +10,8 @@ import pytest
 
 from agentd.execution.identity import Identity
 from agentd.host.gpu_assignments import Gpu, OfferedGpus, offer
-from agentd.worker.executors.executor_setup import make_executor
-from agentd.worker.executors.executors import Executor
+from agentd.worker.executors.executor_setup import start_process
+from agentd.worker.executors.process import ExecutorProcess
 from flowctl.model.networks.container import Container
 from flowctl.model.networks.reservations import Reservation
 from tests.inbox import until
@@ -50,10 +50,10 @@ class Host:
             status=str(agent / "w1.status"), token="w1", engine=str(self.engine), image="sha256:1",
         )  # fmt: skip
 
-    def start(self, number: int, gpus: int) -> Executor:
+    def start(self, number: int, gpus: int) -> ExecutorProcess:
         """Start an executor that reserves GPUs, and wait until the engine has recorded it."""
         assignment = assigned(container=Container(image="shop"), resources=Reservation(gpu=gpus))
-        executor = make_executor(assignment, self.identity, number, 0.0)
+        executor = start_process(assignment, self.identity, number, 0.0)
         assert executor is not None
         until(lambda: len(self.recorded()) == number)
         return executor

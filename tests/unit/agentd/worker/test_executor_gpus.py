@@ -12,8 +12,8 @@ import pytest
 from agentd.execution.identity import Identity
 from agentd.host.gpu_assignments import Gpu, OfferedGpus, offer
 from agentd.worker.call.status_file import read_status
+from agentd.worker.executors.executor import Executor
 from agentd.worker.executors.executor_setup import make_executor
-from agentd.worker.executors.executors import Executor
 from agentd.worker.status_report import WAITS_FOR_GPUS, StatusReporter, WorkerSnapshot
 from flowctl.model.networks.reservations import Reservation
 from flowctl.model.states import WorkerStatus
@@ -38,14 +38,14 @@ class Stand(crews.Stand):
         )  # fmt: skip
         super().__init__(folder, executors)
 
-    def _make(self, number: int, now: float) -> Executor | None:
-        return make_executor(self.assignment, self.identity, number, now)
+    def _make(self, number: int) -> Executor | None:
+        return make_executor(self.assignment, self.identity, self.callbacks, self.clock, number)
 
     def visible(self) -> list[str]:
         """Return what the variable of each living executor says."""
         found = []
         for executor in self.crew.pool:
-            words = Path(f"/proc/{executor.pid}/environ").read_text().split("\0")
+            words = Path(f"/proc/{executor.process.pid}/environ").read_text().split("\0")
             found += [word for word in words if word.startswith("CUDA_VISIBLE_DEVICES=")]
         return sorted(word.partition("=")[2] for word in found)
 
@@ -79,9 +79,9 @@ def test_new_executors_wait_for_the_gpus_of_those_that_they_replace(stand: Stand
 def test_a_gpu_is_free_when_all_processes_of_its_executor_have_ended(
     stand: Stand, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("agentd.worker.executors.executors.find_group", lambda _pid, _token: {1})
+    monkeypatch.setattr("agentd.worker.executors.process.find_group", lambda _pid, _token: {1})
     (first, _second), pool = stand.crew.pool, stand.crew.pool
-    first.kill()
+    first.process.kill()
     stand.turn_until(lambda: first not in list(pool))
     assert pool.is_waiting
     monkeypatch.undo()

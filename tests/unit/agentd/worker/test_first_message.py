@@ -16,7 +16,7 @@ from agentd.execution.fork_requests import allows_spare
 from agentd.execution.identity import Identity
 from agentd.worker.assignment_watcher import DECLARE_AFTER, AssignmentWatcher
 from agentd.worker.executors import spare_executor
-from agentd.worker.executors.executor_setup import make_executor, scratch_of
+from agentd.worker.executors.executor_setup import scratch_of, start_process
 from flowctl.model.cluster.placement import Create
 from flowctl.model.networks.reservations import Reservation
 from flowctl.services.control import Control
@@ -37,16 +37,18 @@ def identity(tmp_path: Path) -> Identity:
 
 @pytest.fixture
 def spare(identity: Identity) -> Iterator[psutil.Process]:
+    before = set(psutil.Process().children())
     spare_executor.start(sys.executable, identity.token)
-    yield psutil.Process(spare_executor._waiting[0].executor.pid)
-    assert not spare_executor._waiting
+    (started,) = set(psutil.Process().children()) - before
+    yield started
+    assert spare_executor.take(assigned().processor.spec, identity) is None
 
 
 @pytest.mark.process
 def test_the_spare_executor_serves_once_and_in_the_folder_of_its_worker(
     identity: Identity, spare: psutil.Process
 ) -> None:
-    first, second = (make_executor(assigned(), identity, number, 5.0) for number in (1, 2))
+    first, second = (start_process(assigned(), identity, number, 5.0) for number in (1, 2))
     assert first is not None
     assert second is not None
     try:
@@ -70,7 +72,7 @@ def test_another_executor_starts_if_the_spare_does_not_suit(
     if reason == "ended":
         spare.kill()
         until(lambda: has_ended(spare), "it ends")
-    executor = make_executor(wanted, identity, 1, 0.0)
+    executor = start_process(wanted, identity, 1, 0.0)
     assert executor is not None
     try:
         assert executor.pid != spare.pid

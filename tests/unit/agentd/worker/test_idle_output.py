@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from agentd.worker.call.masking import Mask
-from agentd.worker.executors.executors import Executor
+from agentd.worker.executors.executor import Executor
 from tests import crews
 from tests.flows import item, route
 
@@ -34,9 +34,9 @@ threading.Thread(target=write, daemon=True).start()
 class Stand(crews.Stand):
     code = CODE
 
-    def _make(self, number: int, now: float) -> Executor:
-        executor = super()._make(number, now)
-        executor.mask = Mask([KEY])
+    def _make(self, number: int) -> Executor:
+        executor = super()._make(number)
+        executor.process.mask = Mask([KEY])
         return executor
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from agentd.runtime.interrupts import GRACE
-from agentd.worker.call.interruption import DUMP_SECONDS
+from agentd.worker.executors.interruption import DUMP_SECONDS
 from flowctl.model.calls.messages import Failure
 from tests import crews
 from tests.flows import item, route

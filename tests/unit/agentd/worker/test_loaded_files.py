@@ -33,8 +33,8 @@ class Executors:
         return [self.alive[number] for number in self.ready]
 
     def retire(self, executor: SimpleNamespace) -> None:
-        self.retired.append(executor.number)
-        self.ready.remove(executor.number)
+        self.retired.append(executor.process.number)
+        self.ready.remove(executor.process.number)
 
 
 class Still(SystemClock):
@@ -62,7 +62,7 @@ class Worker:
         if text:
             self.module.write_text(text)
         self.code.starting(number, self.assignment)
-        self.pool.alive[number] = SimpleNamespace(number=number)
+        self.pool.alive[number] = SimpleNamespace(process=SimpleNamespace(number=number))
 
     def serve(self, number: int) -> None:
         self.pool.ready.append(number)

@@ -3,18 +3,18 @@
 from agentd.worker.commit.long_calls import CLAIMED_AFTER, SHOWN_AFTER, LongCalls
 from flowctl.clock import SystemClock
 from flowctl.model.states import CallStatus
-from tests.flows import item, route
+from tests.flows import NOW, item, route
 
 
 def test_short_calls_are_recorded_only_at_their_end() -> None:
     made = item(route())
-    made.started = 100.0
+    made.start(100.0, NOW)
     assert LongCalls("w", SystemClock()).due([made], 100.0 + SHOWN_AFTER) == ([], [])
 
 
 def test_a_call_of_seconds_is_shown_once() -> None:
     ledger, made = LongCalls("w", SystemClock()), item(route())
-    made.started = 100.0
+    made.start(100.0, NOW)
     begun, claims = ledger.due([made], 101.5)
     assert ([c.status for c in begun], claims) == ([CallStatus.RUNNING], [])
     assert ledger.due([made], 102.0) == ([], [])
@@ -22,7 +22,7 @@ def test_a_call_of_seconds_is_shown_once() -> None:
 
 def test_a_long_call_is_claimed_once_with_its_message_and_queue() -> None:
     ledger, made = LongCalls("w", SystemClock()), item(route())
-    made.started = 100.0
+    made.start(100.0, NOW)
     _, claims = ledger.due([made], 101.0 + CLAIMED_AFTER)
     ((claimed, claim),) = claims
     assert claimed is made

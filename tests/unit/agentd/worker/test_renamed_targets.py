@@ -13,7 +13,7 @@ from agentd.runtime.values import Fault
 from agentd.runtime.wire import Wire
 from agentd.worker.call.builtin_processors import call_extras
 from agentd.worker.call.routing import CallOutput, settle
-from agentd.worker.executors.executors import call_head
+from agentd.worker.executors.executor import call_head
 from flowctl.model.networks.flow import PlugSpec
 from flowctl.model.networks.naming import kept_name
 from tests.flows import NOW, item, message, outcome, plug, route

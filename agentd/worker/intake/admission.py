@@ -1,0 +1,288 @@
+"""Admission: the one step between the arrival of a call and its start.
+
+Every call passes the same rules, whether it was delivered, offered, run as an eager step or queued in a local run.
+The first rule that returns a decision ends the check. Rules do no input or output: the caller of `admit` commits
+the calls that ended, and passes those that needed the database to `admit` again.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterable, Sequence
+from enum import Enum, auto
+from typing import Protocol
+
+from msgspec import Struct
+
+from agentd.worker.call.active_call import ActiveCall, CallState
+from agentd.worker.call.builtin_processors import BuiltinProcessors
+from agentd.worker.call.canvas_steps import bind
+from agentd.worker.call.joins import arrival, is_join
+from agentd.worker.call.routing import MAX_HOPS, CallEnd
+from agentd.worker.intake.cancellations import CANCELLED, Cancellations
+from agentd.worker.intake.rate import TokenBucket
+from flowctl.clock import Clock
+from flowctl.errors import Malformed
+from flowctl.model.calls.canvas import BOUND
+from flowctl.model.calls.joining import Arrival
+from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.plug_messages import ABSENT
+from flowctl.model.cluster.placement import Assignment
+from flowctl.model.networks.flow import Argument, Task
+
+_CYCLE = Failure(type="cycle", message=f"it passed more than {MAX_HOPS} plugs")
+# To look up a member takes as long as a call of a function.
+_RECEIVED, _WAITING, _READY = CallState.RECEIVED, CallState.WAITING, CallState.READY
+
+
+class Action(Enum):
+    """A decision that needs no further data."""
+
+    SKIP = auto()
+    LOOK_UP = auto()
+    COUNT_START = auto()
+    WAIT = auto()
+    """Only for `START_RULES`: the call keeps its place, and those behind it wait, too."""
+
+
+Decision = CallEnd | Failure | Arrival | Action
+"""An outcome, which may be retried; a refusal, which is not; a value for a join; or another action."""
+Rule = Callable[[ActiveCall, "Admission"], Decision | None]
+
+
+def refuse_cycle(call: ActiveCall, _admission: Admission) -> Decision | None:
+    """Refuse a message that passed too many plugs."""
+    return _CYCLE if call.message.hops > MAX_HOPS else None
+
+
+def end_cancelled(call: ActiveCall, admission: Admission) -> Decision | None:
+    """End a call that was cancelled, or belongs to a cancelled run or canvas."""
+    return admission.fail(CANCELLED) if admission.cancellations.covers(call.message) else None
+
+
+def join_value(call: ActiveCall, admission: Admission) -> Decision | None:
+    """Store a value for a join, or refuse it if it does not fit the task."""
+    if not is_join(call):
+        return None
+    try:
+        return arrival(call, admission.arguments(call))
+    except Malformed as error:
+        return Failure(type="malformed", message=str(error))
+
+
+def skip_absent(call: ActiveCall, _admission: Admission) -> Decision | None:
+    """Skip a message that announces a missing value."""
+    return Action.SKIP if call.message.content_type == ABSENT else None
+
+
+def look_up_duplicate(call: ActiveCall, _admission: Admission) -> Decision | None:
+    """Read the record of a call that may have ended, or may run in another worker."""
+    return Action.LOOK_UP if call.may_be_duplicate else None
+
+
+def limit_rate(_call: ActiveCall, admission: Admission) -> Decision | None:
+    """Hold calls until the rate of the processor allows the next one."""
+    return Action.WAIT if admission.rate.wait(admission.now) else None
+
+
+def end_unscheduled(call: ActiveCall, admission: Admission) -> Decision | None:
+    """Cancel a scheduled call that was still queued when its schedule was paused or removed."""
+    message = call.message
+    if not message.scheduled or message.attempt > 1 or call.is_recorded or call.parts:
+        return None
+    sockets = admission.assignment.sockets if admission.assignment else ()
+    socket = next((own for own in sockets if own.id == call.route.socket.id), None)
+    if socket is None or message.sent_at is None:
+        return None
+    schedule = socket.spec.schedule
+    if (schedule and not schedule.paused) or message.sent_at >= socket.timed_at:
+        return None
+    reason = f"its schedule was {'paused' if schedule else 'removed'} before it started"
+    return admission.fail(Failure(type="cancelled", message=reason))
+
+
+def check_input(call: ActiveCall, admission: Admission) -> Decision | None:
+    """Bind and validate the input once, and answer a call that needs no executor."""
+    if call.state is not _WAITING:
+        return None
+    if call.input.content_type == BOUND:
+        if not admission.executors.has_loaded():  # the parameters of the task are not known
+            return Action.WAIT
+        bind(call, admission.arguments(call))
+    if call.route.socket.name in admission.builtin.concerns and (
+        outcome := admission.builtin.answer(call, admission.arguments(call))
+    ):
+        return outcome
+    call.move(CallState.SUSPECT if call.suspect else _READY)
+    return None
+
+
+def count_start(call: ActiveCall, admission: Admission) -> Decision | None:
+    """Record the start of a suspect call as soon as an executor is free for it."""
+    if call.state is _READY:
+        return None
+    is_next = call.state is CallState.SUSPECT and admission.executors.has_room()
+    return Action.COUNT_START if is_next else Action.WAIT
+
+
+ARRIVAL_RULES: list[Rule] = [
+    refuse_cycle,
+    end_cancelled,
+    join_value,
+    skip_absent,
+    look_up_duplicate,
+]
+"""Applied once, when a call arrives."""
+START_RULES: list[Rule] = [limit_rate, end_cancelled, end_unscheduled, check_input, count_start]
+"""Applied to the first waiting call, at each attempt to start it."""
+
+
+class Decisions(Struct):
+    """The calls that rules kept from starting, by what is to be done with them."""
+
+    ended: list[tuple[ActiveCall, CallEnd]] = []
+    refused: list[tuple[ActiveCall, Failure]] = []
+    skipped: list[ActiveCall] = []
+    arrivals: list[tuple[ActiveCall, Arrival]] = []
+    lookups: list[ActiveCall] = []
+    starts: list[ActiveCall] = []
+
+    def add(self, call: ActiveCall, decision: Decision) -> None:
+        """Add a call, and move it to the state that follows from the decision."""
+        match decision:
+            case CallEnd():
+                call.move(CallState.ENDED)
+                self.ended.append((call, decision))
+            case Failure():
+                call.move(CallState.ENDED)
+                self.refused.append((call, decision))
+            case Action.SKIP:
+                call.move(CallState.ENDED)
+                self.skipped.append(call)
+            case Arrival():
+                call.move(CallState.JOINING)
+                self.arrivals.append((call, decision))
+            case Action.LOOK_UP:
+                call.move(CallState.LOOKING_UP)
+                self.lookups.append(call)
+            case Action.COUNT_START:
+                call.move(CallState.COUNTING)
+                self.starts.append(call)
+            case Action.WAIT:
+                raise ValueError("only a start rule can let a call wait")
+
+
+class Executors(Protocol):
+    """What runs the calls that are admitted."""
+
+    def has_loaded(self) -> bool:
+        """Return whether the code is loaded."""
+        ...
+
+    def has_room(self) -> bool:
+        """Return whether a further call would start at once."""
+        ...
+
+    def take(self, call: ActiveCall) -> bool:
+        """Start a call, or queue it behind a short one; return False if neither is possible."""
+        ...
+
+
+class Admission:
+    """The calls of one processor that wait for their start, and what the rules read."""
+
+    def __init__(self, executors: Executors, clock: Clock) -> None:
+        self.executors, self._clock = executors, clock
+        self.waiting: deque[ActiveCall] = deque()
+        """In the order in which they start."""
+        self.assignment: Assignment | None = None
+        self.tasks: tuple[Task, ...] = ()
+        self.cancellations = Cancellations()
+        self.builtin = BuiltinProcessors(clock)
+        self.rate = TokenBucket(None)
+        self.now = 0.0
+        """The time that `admit` was given."""
+
+    def assign(self, assignment: Assignment) -> bool:
+        """Set the processor and its sockets; return whether its limits changed."""
+        self.assignment = assignment
+        self.builtin.assign(assignment.processor.spec, assignment.sockets)
+        if (limits := (assignment.processor.spec.rate, assignment.workers)) == self.rate.limits:
+            return False
+        self.rate = TokenBucket(*limits)
+        return True
+
+    def admit(self, calls: Iterable[ActiveCall], now: float) -> Decisions:
+        """Add calls that are new or return from the database, and start as many waiting ones as possible."""
+        self.now, decisions = now, Decisions()
+        for call in calls:
+            if call.state is not _RECEIVED:
+                self._resume(call)
+            elif (decision := self._decide(call, ARRIVAL_RULES)) is not None:
+                decisions.add(call, decision)
+            else:
+                call.move(_WAITING)
+                self.waiting.append(call)
+        while self.waiting and self._try_start(self.waiting[0], decisions):
+            self.waiting.popleft()
+            self.rate.take()
+        return decisions
+
+    def _resume(self, call: ActiveCall) -> None:
+        # In any other state it was cancelled or returned meanwhile.
+        if call.state is CallState.COUNTING:
+            call.move(_READY)
+        elif call.state in (CallState.JOINING, CallState.LOOKING_UP):
+            call.move(_WAITING)
+            self.waiting.append(call)
+
+    def _try_start(self, call: ActiveCall, decisions: Decisions) -> bool:
+        """Return whether the call no longer waits."""
+        decision = self._decide(call, START_RULES)
+        if decision is None:
+            return self.executors.take(call)
+        if decision is Action.WAIT:
+            return False
+        decisions.add(call, decision)
+        # It keeps its place, so that no other call takes the free executor.
+        return decision is not Action.COUNT_START
+
+    def _decide(self, call: ActiveCall, rules: Sequence[Rule]) -> Decision | None:
+        for rule in rules:
+            if (decision := rule(call, self)) is not None:
+                return decision
+        return None
+
+    def delay(self, now: float) -> float:
+        """Return the seconds for which the rules let no call start."""
+        return self.rate.wait(now)
+
+    def put_back(self, calls: Sequence[ActiveCall]) -> None:
+        """Let calls that an executor did not start go first."""
+        self.waiting.extendleft(reversed(calls))
+
+    def withdraw(self) -> list[ActiveCall]:
+        """Remove and return all waiting calls."""
+        calls = list(self.waiting)
+        self.waiting.clear()
+        return calls
+
+    def withdraw_cancelled(self) -> Decisions:
+        """End the waiting calls that were cancelled, without waiting for their turn."""
+        decisions = Decisions()
+        for call in self.withdraw():
+            if (decision := end_cancelled(call, self)) is None:
+                self.waiting.append(call)
+            else:
+                decisions.add(call, decision)
+        return decisions
+
+    def arguments(self, call: ActiveCall) -> tuple[Argument, ...]:
+        """Return the parameters of the function that a call is for."""
+        name = call.route.socket.spec.task
+        return next((task.arguments for task in self.tasks if task.name == name), ())
+
+    def fail(self, failure: Failure) -> CallEnd:
+        """Return the outcome of a call that fails before its start."""
+        now = self._clock.now()
+        return CallEnd(started_at=now, finished_at=now, duration=0.0, failure=failure)

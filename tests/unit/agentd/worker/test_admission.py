@@ -1,0 +1,172 @@
+"""The rules that a call passes between its arrival and its start."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from agentd.worker.call.active_call import DOUBTED_AFTER, ActiveCall, CallState
+from agentd.worker.call.routing import MAX_HOPS
+from agentd.worker.intake.admission import Admission, Decisions
+from flowctl.clock import SystemClock
+from flowctl.model.calls.canvas import BOUND
+from flowctl.model.calls.plug_messages import ABSENT
+from flowctl.model.ids import alone
+from flowctl.model.networks.flow import Argument, Task
+from flowctl.model.networks.limits import Rate
+from tests.flows import NOW, item, plug, route
+from tests.playbook import assigned
+
+TASK = Task(
+    name="rows",
+    processor="parse",
+    module="parse",
+    arguments=(Argument(name="left", position=0, kind="POSITIONAL_OR_KEYWORD"),),
+)
+
+
+class Executors:
+    """Starts calls as long as it has room."""
+
+    def __init__(self) -> None:
+        self.room, self.is_loaded = 100, True
+        self.started: list[str] = []
+
+    def has_loaded(self) -> bool:
+        return self.is_loaded
+
+    def has_room(self) -> bool:
+        return len(self.started) < self.room
+
+    def take(self, call: ActiveCall) -> bool:
+        if not self.has_room():
+            return False
+        call.start(0.0, NOW)
+        self.started.append(call.message.id)
+        return True
+
+
+@pytest.fixture
+def executors() -> Executors:
+    return Executors()
+
+
+@pytest.fixture
+def admission(executors: Executors) -> Admission:
+    made = Admission(executors, SystemClock())
+    made.assign(assigned())
+    made.tasks = (TASK,)
+    return made
+
+
+def new(call_id: str = "c1", argument: str = "", **fields: Any) -> ActiveCall:
+    inbound = plug("read.file", "parse.rows", argument=argument)
+    return item(route(inbound=inbound), CallState.RECEIVED, call_id=call_id, **fields)
+
+
+def test_calls_start_in_order_and_returned_ones_go_first(
+    admission: Admission, executors: Executors
+) -> None:
+    executors.room = 1
+    assert admission.admit([new("c1"), new("c2"), new("c3")], 0.0) == Decisions()
+    assert [call.state for call in admission.waiting] == [CallState.READY, CallState.WAITING]
+    admission.put_back([item(route(), call_id="c4"), item(route(), call_id="c5")])
+    executors.room = 5
+    admission.admit((), 0.0)
+    assert executors.started == ["c1", "c4", "c5", "c2", "c3"]
+
+
+@pytest.mark.parametrize("flag", ["redelivered", "again", "keyed"])
+def test_a_possible_duplicate_starts_once_after_its_lookup(
+    admission: Admission, executors: Executors, flag: str
+) -> None:
+    call = new(**{flag: True})
+    assert admission.admit([call, new("c2")], 0.0) == Decisions(lookups=[call])
+    for _ in range(2):  # the committer repeats its steps after an outage
+        assert admission.admit([call], 0.0) == Decisions()
+    assert executors.started == ["c2", "c1"]
+
+
+def test_a_value_for_an_argument_is_joined_if_the_task_has_it(admission: Admission) -> None:
+    known, unknown = new("c1", "left"), new("c2", "right")
+    decisions = admission.admit([known, unknown], 0.0)
+    assert [(call, call.state) for call, _ in decisions.arrivals] == [(known, CallState.JOINING)]
+    assert [(call, why.type) for call, why in decisions.refused] == [(unknown, "malformed")]
+
+
+def test_an_absent_value_is_skipped_and_a_cycle_is_refused(
+    admission: Admission, executors: Executors
+) -> None:
+    absent, cyclic = new("c1", content_type=ABSENT), new("c2", hops=MAX_HOPS + 1)
+    decisions = admission.admit([absent, cyclic], 0.0)
+    assert decisions.skipped == [absent]
+    assert [(call, why.type) for call, why in decisions.refused] == [(cyclic, "cycle")]
+    assert executors.started == []
+
+
+@pytest.mark.parametrize(
+    ("cancelled", "ended"),
+    [("gone", ["c1"]), ("r1", ["c1", "c2", "c3"]), (alone("c2"), ["c2"]), (alone("r1"), [])],
+)
+def test_calls_of_a_cancelled_run_or_canvas_end(
+    admission: Admission, cancelled: str, ended: list[str]
+) -> None:
+    admission.cancellations.take([cancelled])
+    calls = [new("c1", canvas="gone:0.1"), new("c2", canvas="other:0.1"), new("c3", canvas="odd")]
+    assert [call.message.id for call, _ in admission.admit(calls, 0.0).ended] == ended
+
+
+def test_a_call_that_is_cancelled_later_never_starts(
+    admission: Admission, executors: Executors
+) -> None:
+    executors.room = 0
+    first, waiting, looked_up = new("c1"), new("c2"), new("c3", keyed=True)
+    admission.admit([first, waiting, looked_up], 0.0)
+    admission.cancellations.take([alone("c2"), alone("c3")])
+    assert [call for call, _ in admission.withdraw_cancelled().ended] == [waiting]
+    executors.room = 5
+    assert [call for call, _ in admission.admit([looked_up], 0.0).ended] == [looked_up]
+    assert executors.started == ["c1"]
+
+
+def test_the_rate_holds_calls(admission: Admission, executors: Executors) -> None:
+    assert admission.assign(assigned(rate=Rate(calls=2, per=1.0)))
+    admission.admit([new("c1"), new("c2")], 0.0)
+    assert (executors.started, admission.delay(0.0)) == (["c1"], 0.5)
+    admission.admit((), 0.5)
+    assert executors.started == ["c1", "c2"]
+
+
+def test_bound_values_wait_for_the_parameters_of_the_task(
+    admission: Admission, executors: Executors
+) -> None:
+    executors.is_loaded = False
+    call = new(content_type=BOUND, body=b'{"input": 7}')
+    admission.admit([call], 0.0)
+    assert executors.started == []
+    executors.is_loaded = True
+    admission.admit((), 0.0)
+    assert (executors.started, call.input.body) == (["c1"], b'{"left":7}')
+
+
+def test_a_call_that_was_redelivered_a_few_times_is_not_counted(
+    admission: Admission, executors: Executors
+) -> None:
+    call = new(redelivered=True, deliveries=DOUBTED_AFTER)
+    assert admission.admit(admission.admit([call], 0.0).lookups, 0.0) == Decisions()
+    assert executors.started == ["c1"]
+
+
+def test_the_start_of_a_suspect_call_is_counted_once_when_an_executor_is_free(
+    admission: Admission, executors: Executors
+) -> None:
+    executors.room = 0
+    call = new(redelivered=True, deliveries=DOUBTED_AFTER + 1)
+    lookups = admission.admit([call], 0.0).lookups
+    assert admission.admit([*lookups, new("c2")], 0.0) == Decisions()
+    executors.room = 5
+    assert [admission.admit((), 0.0).starts for _ in range(2)] == [[call], []]
+    assert executors.started == []
+    admission.admit([call], 0.0)
+    assert executors.started == ["c1", "c2"]
