@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import Any
 
-from agentd.worker.call.active_call import ActiveCall, active_call_of
+from agentd.worker.call.active_call import ActiveCall, CallState, active_call_of
 from agentd.worker.call.routing import CallEnd, Route
 from flowctl.broker.base import Delivery
 from flowctl.model.calls.messages import Message
@@ -98,6 +98,8 @@ def delivery(number: int = 1, queue: str = "shop.parse.rows", **fields: Any) -> 
     )  # fmt: skip
 
 
-def item(through: Route, **fields: Any) -> ActiveCall:
-    """Return the item that a delivery on the queue of `through` becomes."""
-    return active_call_of(delivery(queue=through.queue, **fields), through, NOW)
+def item(through: Route, state: CallState = CallState.READY, **fields: Any) -> ActiveCall:
+    """Return the call that a delivery on the queue of `through` becomes; by default an admitted one."""
+    call = active_call_of(delivery(queue=through.queue, **fields), through, NOW)
+    call.state = state
+    return call

@@ -29,7 +29,7 @@ def commit_of(item: ActiveCall, outcome: CallEnd) -> Commit:
     outcome.gathers = item.gathers
     jitter = random.random()  # jitter, not a secret
     finished = settle(item.route, item.message, outcome, item.received_at, jitter)
-    finished.is_told = item.begun or item.is_recorded
+    finished.is_told = item.is_recorded
     if finished.result is not None or finished.call.status is not CallStatus.FINISHED:
         finished.given = item.given()
     finished.events = (*item.emitted.give(), *finished.events)
@@ -51,7 +51,7 @@ class CommitterCallbacks:
     """Called in the committer's thread; they must not block."""
 
     run: Callable[[list[ActiveCall]], None]
-    """Run these calls, which were looked up or joined."""
+    """Run these calls, which were looked up, joined or counted."""
     run_step: Callable[[ActiveCall, Outgoing], bool]
     """Run the step that follows this call as an eager step; return False if it must be published."""
     release: Callable[[list[ActiveCall]], None]

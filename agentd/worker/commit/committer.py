@@ -29,7 +29,6 @@ from agentd.worker.commit.replies import replies_from_record, replies_of
 from agentd.worker.commit.start_counts import crash_loop_failure, start_event
 from agentd.worker.commit.timers import TimerThread
 from agentd.worker.commit.work_queue import WorkQueue
-from agentd.worker.executors.pool import Pool
 from agentd.worker.intake.consumer import Consumer
 from flowctl.errors import Unavailable
 from flowctl.failpoints import reach
@@ -76,7 +75,6 @@ class Committer:
         self._queue = WorkQueue(control.clock, handlers)
         self._stopping = threading.Event()
         self._has_error = False
-        self._starting: ActiveCall | None = None
         self._thread = threading.Thread(target=self._run, name="keeper", daemon=True)
 
     def start(self) -> None:
@@ -127,19 +125,9 @@ class Committer:
         """Store these values of joins, and run the calls that they complete."""
         self._queue.add(self._arrive, arrivals)
 
-    def may_run(self, item: ActiveCall, pool: Pool) -> bool:
-        """Return whether a call may be given to an executor.
-
-        The start of a suspect call is recorded when an executor is idle; then `run` is called.
-        """
-        if (
-            item.suspect
-            and item is not self._starting
-            and len(pool.working()) < len(pool.serving())
-        ):
-            self._starting = item
-            self._queue.add(self._start, [item])
-        return not item.suspect
+    def count_starts(self, items: Sequence[ActiveCall]) -> None:
+        """Record the starts of these suspect calls, and run them."""
+        self._queue.add(self._start, items)
 
     def begin(
         self,
@@ -274,12 +262,10 @@ class Committer:
             self.commit(unrun_commits((), refused, self._control.clock.now()))
         self._callbacks.run(fit)
 
-    def _start(self, items: Sequence[ActiveCall]) -> None:
+    def _start(self, items: list[ActiveCall]) -> None:
         now = self._control.clock.now()
         self._control.store.events.add([start_event(item, now) for item in items])
-        for item in items:
-            item.suspect = False
-        self._callbacks.run([])
+        self._callbacks.run(items)
 
     def _record_running(self, calls: list[Call]) -> None:
         self._control.store.traffic.recorder.begin(calls)

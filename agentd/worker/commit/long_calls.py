@@ -11,15 +11,15 @@ from collections.abc import Sequence
 
 from agentd.execution.worker_timeouts import current
 from agentd.worker.assignment_watcher import CLAIM_LEASE
-from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.call.active_call import ActiveCall, CallState
 from agentd.worker.call.routing import running
 from flowctl.clock import Clock
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.commits import Claim
 
-SHOWN_AFTER = 1.0
 CLAIMED_AFTER = current().claim_after
 """Seconds; well below the acknowledgement timeout of a broker (30 minutes by default)."""
+SHOWN_AFTER = min(1.0, CLAIMED_AFTER)
 
 
 class LongCalls:
@@ -33,19 +33,21 @@ class LongCalls:
         self, items: Sequence[ActiveCall], now: float
     ) -> tuple[list[Call], list[tuple[ActiveCall, Claim]]]:
         """Return the records to write and the claims to make, each once."""
-        begun = [self._begin(i) for i in items if not i.begun and now - i.started > SHOWN_AFTER]
-        long = [i for i in items if not i.claimed and now - i.started > CLAIMED_AFTER]
+        new = [i for i in items if i.state is CallState.RUNNING]
+        begun = [self._begin(i) for i in new if now - i.started > SHOWN_AFTER]
+        long = [i for i in items if i.state is CallState.SHOWN and now - i.started > CLAIMED_AFTER]
         return begun, [(item, self._claim(item)) for item in long]
 
     def _begin(self, item: ActiveCall) -> Call:
-        item.begun = True
+        item.move(CallState.SHOWN)
+        item.is_recorded = True
         started_at = item.started_at or self._clock.now()
         return running(
             item.route, item.message, received_at=item.received_at, started_at=started_at
         )
 
     def _claim(self, item: ActiveCall) -> Claim:
-        item.claimed = True
+        item.move(CallState.CLAIMED)
         return Claim(
             call_id=item.message.id,
             queue=item.route.queue,

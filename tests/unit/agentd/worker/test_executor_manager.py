@@ -13,8 +13,8 @@ from msgspec.structs import replace
 
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.commit.batches import Commit
-from agentd.worker.executors.executor_manager import RECALL_AFTER
 from agentd.worker.executors.pool import STOP_LIMIT
+from agentd.worker.executors.serial import RECALL_AFTER
 from agentd.worker.intake.prefetch import MAX_LINGER, MeanDuration
 from flowctl.model.calls.messages import Outgoing
 from tests import crews
@@ -60,12 +60,12 @@ def call(number: int) -> ActiveCall:
 def test_what_lies_behind_a_long_call_is_taken_back_and_runs_once(stand: Stand) -> None:
     items = [call(number) for number in range(6)]
     stand.give(items)
-    assert stand.crew.recall() == RECALL_AFTER
+    assert stand.crew.supervise() == RECALL_AFTER
     stand.clock.seconds += 1.0
-    assert stand.crew.recall() == stand.clock.seconds
+    assert stand.crew.supervise() == stand.clock.seconds
     assert stand.returned == items[1:]
     assert stand.crew.running() == items[:1]
-    assert stand.crew.take(items[1]) is None
+    assert not stand.crew.take(items[1])
     (stand.folder / "gate").touch()
     stand.turn_until(lambda: stand.ended)
     stand.give(stand.returned)
@@ -80,9 +80,8 @@ def test_what_lies_behind_a_long_call_is_taken_back_and_runs_once(stand: Stand) 
 def test_more_is_held_as_soon_as_a_few_short_calls_have_ended(stand: Stand) -> None:
     assert stand.crew.window() == 2
     for number in range(1, 10):
-        executor = stand.crew.take(call(number))
-        assert executor is not None
-        stand.crew.pool.flush(executor)
+        assert stand.crew.take(call(number))
+        stand.crew.flush()
         stand.turn_until(lambda number=number: len(stand.ended) == number)
     assert stand.crew.window() > 2
 
@@ -90,11 +89,11 @@ def test_more_is_held_as_soon_as_a_few_short_calls_have_ended(stand: Stand) -> N
 def test_a_crash_after_a_recall_is_the_fault_of_the_call_that_ran(stand: Stand) -> None:
     items = [call(number) for number in range(3)]
     stand.give(items)
-    assert stand.crew.recall() == RECALL_AFTER
+    assert stand.crew.supervise() == RECALL_AFTER
     stand.clock.seconds += 1.0
-    assert stand.crew.recall() == stand.clock.seconds
+    assert stand.crew.supervise() == stand.clock.seconds
     (executor,) = stand.crew.pool
-    executor.kill()
+    executor.process.kill()
     stand.turn_until(lambda: stand.ended)
     ((broken, outcome),) = stand.ended
     assert broken is items[0]
@@ -146,11 +145,11 @@ def test_only_calls_of_next_to_nothing_share_an_executor_while_another_is_free(
 
 def test_who_grows_keeps_the_executors_there_are(tmp_path: Path) -> None:
     stand = Stand(tmp_path, executors=2)
-    before = {executor.pid for executor in stand.crew.pool}
+    before = {executor.process.pid for executor in stand.crew.pool}
     stand.crew.pool.size = 3
     for _ in range(3):
         stand.crew.pool.adjust(0.0)
-    after = {executor.pid for executor in stand.crew.pool.serving()}
+    after = {executor.process.pid for executor in stand.crew.pool.serving()}
     count = len(list(stand.crew.pool))
     stand.crew.close()
     assert after == before
@@ -167,14 +166,14 @@ def test_a_host_that_has_no_room_for_a_process_costs_no_other_executor(
     first, second = stand.crew.pool
     with monkeypatch.context() as full:
         full.setattr(subprocess, "Popen", refuse)
-        first.kill()
+        first.process.kill()
         stand.turn_until(lambda: first not in list(stand.crew.pool))
         before = len(list(Path("/proc/self/fd").iterdir()))
         stand.clock.seconds += 1.0
         stand.crew.maintain(0.0)
         assert len(list(Path("/proc/self/fd").iterdir())) == before
         assert stand.crew.pool.serving() == [second]
-        second.kill()
+        second.process.kill()
         stand.turn_until(lambda: not list(stand.crew.pool))
     stand.clock.seconds += 60.0
     stand.crew.maintain(0.0)
@@ -229,13 +228,15 @@ def test_new_executors_leave_a_place_for_the_call_of_an_old_one(tmp_path: Path) 
     crew.pool.adjust(0.0)
     stand.turn_until(lambda: len(crew.pool.serving()) == 2)
     crew.set_pace(MeanDuration(mean=2.0, seen=50))
-    crew.pool.flush(crew.take(call(1)))
+    assert crew.take(call(1))
+    crew.flush()
     stand.clock.seconds += 60
-    assert crew.take(call(2)) is None
+    assert not crew.take(call(2))
     assert crew.is_stuck(), "waiting messages are left to other workers"
     (stand.folder / "gate").touch()
     stand.turn_until(lambda: len(stand.ended) == 2)
-    assert crew.take(call(2)) is not crew.take(call(3))
+    assert crew.take(call(2))
+    assert crew.take(call(3))
     assert len(crew.running()) == 2
     crew.close()
 

@@ -67,7 +67,7 @@ class Stand(crews.Stand):
         self.give([item(route(), call_id=what, body=json.dumps([what, size]).encode())])
 
         def turn() -> object:
-            self.crew.recall()
+            self.crew.supervise()
             return self.ended
 
         self.turn_until(turn)

@@ -14,7 +14,7 @@ from agentd.execution.frames import Kind, pack
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.commit.batches import Commit
-from agentd.worker.executors import executors
+from agentd.worker.executors import process
 from agentd.worker.executors.ended_calls import COLLECT_SECONDS, MAX_COLLECTED, EndedCalls
 from agentd.worker.intake.prefetch import MeanDuration
 from flowctl.model.calls.inputs import ARGUMENTS
@@ -58,7 +58,7 @@ def stand(tmp_path: Path) -> Iterator[Stand]:
 @pytest.fixture
 def kinds(monkeypatch: pytest.MonkeyPatch) -> list[Kind]:
     sent: list[Kind] = []
-    monkeypatch.setattr(executors, "pack", lambda *frame: sent.append(frame[0]) or pack(*frame))
+    monkeypatch.setattr(process, "pack", lambda *frame: sent.append(frame[0]) or pack(*frame))
     return sent
 
 
@@ -86,7 +86,7 @@ def test_short_frames_mean_the_same_as_those_for_older_executors(
     assert kinds[:3] == [Kind.ROUTE, Kind.SHORT_CALL, Kind.SHORT_CALL]
     kinds.clear()
     (executor,) = stand.crew.pool
-    executor.reads_short_calls = False
+    executor.process.reads_short_calls = False
     assert stand.run(*mixed()) == short
     assert set(kinds) == {Kind.CALL}
     assert short[1][1].items() >= {"call_id": "c2", "attempt": 3, "parent": "c1"}.items()
@@ -112,9 +112,9 @@ def finish_one_of_two(stand: Stand) -> None:
 
 def test_a_collected_outcome_is_reported_in_time(stand: Stand) -> None:
     finish_one_of_two(stand)
-    assert stand.crew.recall() == COLLECT_SECONDS
+    assert stand.crew.supervise() == COLLECT_SECONDS
     stand.clock.seconds = COLLECT_SECONDS
-    stand.crew.recall()
+    stand.crew.supervise()
     assert [call.message.id for call, _ in stand.ended] == ["c1"]
 
 

@@ -67,29 +67,16 @@ class Broker:
         return taken
 
 
-def pool(*, busy: int) -> Any:
-    return SimpleNamespace(working=lambda: [None] * busy, serving=lambda: ["one executor"])
-
-
 def came_back(times: int) -> ActiveCall:
     return item(route(), redelivered=True, deliveries=times)
-
-
-def test_a_call_that_came_back_a_few_times_starts_at_once(keeper: Committer, store: Store) -> None:
-    assert keeper.may_run(came_back(DOUBTED_AFTER), pool(busy=0))
-    assert store.events.lost_starts("c1", 9) == 0
 
 
 def test_a_doubted_call_starts_after_its_start_is_on_record(
     keeper: Committer, store: Store, told: SimpleQueue[list[ActiveCall]]
 ) -> None:
     one = came_back(DOUBTED_AFTER + 1)
-    assert not keeper.may_run(one, pool(busy=1))
-    assert store.events.lost_starts("c1", 9) == 0
-    for _ in range(3):  # the core asks at each turn
-        keeper.may_run(one, pool(busy=0))
-    assert told.get(timeout=PATIENCE) == []
-    assert keeper.may_run(one, pool(busy=0))
+    keeper.count_starts([one])
+    assert told.get(timeout=PATIENCE) == [one]
     assert store.events.lost_starts("c1", 9) == 1
 
 

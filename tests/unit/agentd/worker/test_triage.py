@@ -3,8 +3,7 @@
 import msgspec
 
 from agentd.execution.identity import Identity
-from agentd.worker.call.routing import MAX_HOPS
-from agentd.worker.intake.cancellations import Cancellations
+from agentd.worker.call.active_call import CallState
 from agentd.worker.intake.triage import Triage
 from flowctl.broker.base import Broken
 from flowctl.broker.properties import from_properties, to_properties
@@ -12,11 +11,9 @@ from flowctl.broker.replies import reply_message
 from flowctl.clock import SystemClock
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.messages import Outgoing
-from flowctl.model.calls.plug_messages import ABSENT
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.cluster.placement import Assignment
-from flowctl.model.ids import alone
 from flowctl.model.states import CallStatus, DeploymentStatus, Desired
 from tests.flows import NET, RECORD, delivery, item, plug, processor, route, socket
 
@@ -28,13 +25,11 @@ DEPLOYMENT = Deployment(
 )  # fmt: skip
 
 
-def intake(*ended: str, has_accounts: bool = False) -> Triage:
+def intake(*, has_accounts: bool = False) -> Triage:
     identity = Identity(
         worker="w1", deployment="parse.deploy1", network=NET, agent="h1", python="", status=""
     )
-    over = Cancellations()
-    over.take(ended)
-    made = Triage(identity, SystemClock(), over, lambda: has_accounts)
+    made = Triage(identity, SystemClock(), lambda: has_accounts)
     made.assign(
         Assignment(
             deployment=DEPLOYMENT, processor=processor(), sockets=(socket(),),
@@ -48,15 +43,10 @@ def test_it_consumes_the_queues_of_its_sockets_and_inbound_plugs() -> None:
     assert intake().queues() == {"shop.parse.rows", INBOUND.queue, FILL.queue}
 
 
-def test_a_fresh_message_is_run() -> None:
-    found = intake().sort([delivery()], {})
-    assert [i.message.id for i in found.run] == ["c1"]
-    assert [p.name for p in found.run[0].route.outbound] == ["parse.rows-store.save"]
-
-
-def test_what_may_have_run_before_is_looked_up() -> None:
-    found = intake().sort([delivery(1, redelivered=True), delivery(2, again=True)], {})
-    assert [i.message.id for i in found.look] == ["c1", "c2"]
+def test_a_new_message_becomes_a_call_with_the_plugs_of_its_socket() -> None:
+    (call,) = intake().sort([delivery()], {}).calls.values()
+    assert (call.message.id, call.state) == ("c1", CallState.RECEIVED)
+    assert [plug.name for plug in call.route.outbound] == ["parse.rows-store.save"]
 
 
 def test_the_same_call_twice_in_one_batch_runs_once() -> None:
@@ -91,18 +81,6 @@ def test_a_duplicate_of_a_call_in_flight_is_acknowledged_and_its_sender_answered
     assert held.joined == (again.message,)
 
 
-def test_what_may_be_a_duplicate_is_looked_up() -> None:
-    made = [
-        delivery(1),
-        delivery(2, again=True),
-        delivery(3, keyed=True),
-        delivery(4, redelivered=True),
-    ]
-    found = intake().sort(made, {})
-    assert [i.message.id for i in found.run] == ["c1"]
-    assert [i.message.id for i in found.look] == ["c2", "c3", "c4"]
-
-
 def test_a_call_in_flight_gets_the_tag_of_the_new_connection() -> None:
     held = item(route())
     back = msgspec.structs.replace(delivery(4, call_id="c1", redelivered=True), tag=(2, 4))
@@ -113,46 +91,14 @@ def test_a_call_in_flight_gets_the_tag_of_the_new_connection() -> None:
 def test_a_retry_that_comes_before_its_call_is_released_is_run() -> None:
     held = item(route())
     found = intake().sort([delivery(9, call_id="c1", attempt=2)], {("c1", 1): held})
-    assert [i.tags for i in found.run] == [[(1, 9)]]
+    assert [i.tags for i in found.calls.values()] == [[(1, 9)]]
     assert held.tags == [(1, 1)]
-
-
-def test_a_value_for_an_argument_is_joined() -> None:
-    found = intake().sort([delivery(queue=FILL.queue)], {})
-    assert len(found.arrive) == 1
-
-
-def test_an_absent_value_is_not_run() -> None:
-    found = intake().sort([delivery(queue=INBOUND.queue, content_type=ABSENT)], {})
-    assert len(found.absent) == 1
-
-
-def test_what_went_round_too_often_is_refused() -> None:
-    found = intake().sort([delivery(1, hops=MAX_HOPS + 1)], {})
-    assert [f.type for _, f in found.refused] == ["cycle"]
-
-
-def test_what_was_only_looked_at_often_is_run() -> None:
-    found = intake().sort([delivery(1, redelivered=True, deliveries=1000)], {})
-    assert [i.message.id for i in found.look] == ["c1"]
 
 
 def test_what_is_no_message_is_refused_under_the_same_id_each_time() -> None:
     broken = Broken(tag=(1, 1), queue="shop.parse.rows", body=b"\xff", reason="not UTF-8")
-    ids = {intake().sort([broken], {}).refused[0][0].message.id for _ in range(2)}
+    ids = {intake().sort([broken], {}).unreadable[0][0].message.id for _ in range(2)}
     assert len(ids) == 1
-
-
-def test_what_belongs_to_an_ended_run_or_canvas_is_dropped() -> None:
-    batch = [
-        delivery(1, canvas="gone:0.1"), delivery(2, canvas="other:0.1"), delivery(3, canvas="odd"),
-    ]  # fmt: skip
-    found = intake("gone").sort(batch, {})
-    assert [i.message.id for i in found.ended] == ["c1"]
-    assert [i.message.id for i in found.run] == ["c2", "c3"]
-    assert len(intake("r1").sort(batch, {}).ended) == 3
-    assert [i.message.id for i in intake(alone("c2")).sort(batch, {}).ended] == ["c2"]
-    assert intake(alone("r1")).sort(batch, {}).ended == []
 
 
 def test_what_comes_from_a_queue_that_was_just_unbound_goes_back() -> None:
@@ -174,13 +120,10 @@ def test_an_eager_step_holds_the_first_delivery_of_its_message() -> None:
     assert (eager.tags, eager.outbox_entry) == ([(1, 8), (1, 1)], None)
 
 
-def test_a_step_that_cannot_run_here_at_once_is_not_eager() -> None:
+def test_a_delayed_step_or_one_for_another_worker_is_not_eager() -> None:
     queue, message = delivery().queue, delivery().message
     steps = [
         Outgoing(queue="shop.store.save", message=message),
         Outgoing(queue=queue, message=message, delay=1.0),
-        Outgoing(queue=queue, message=delivery(hops=MAX_HOPS + 1).message),
-        Outgoing(queue=queue, message=message).repeated(),
     ]
     assert [intake().eager(step, {}) for step in steps] == [None] * len(steps)
-    assert intake(message.run_id).eager(Outgoing(queue=queue, message=message), {}) is None
