@@ -15,7 +15,8 @@ from flowctl.broker.base import Broker, QueueSpec
 from flowctl.broker.connect import open_broker
 from flowctl.config.settings import load
 from flowctl.errors import BrokerUnavailable, PublishFailed, Refused
-from flowctl.model.calls.messages import MOST_SENT
+from flowctl.model.calls.messages import SendOptions
+from flowctl.model.calls.values import MAX_SENT
 from flowctl.model.cluster.reports import Confirmation
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import Socket
@@ -58,7 +59,7 @@ def save(control: Control) -> Socket:
 
 def send(control: Control, socket: Socket, *values: int, delay: float = 0.0) -> list[CallId]:
     payloads = [calls.json_payload(str(value)) for value in values]
-    return calls.send(control, socket, payloads, delay=delay)
+    return calls.send(control, socket, payloads, SendOptions(delay=delay))
 
 
 def bodies(control: Control, queue: str, **page: int) -> list[int]:
@@ -86,7 +87,7 @@ def test_due_messages_are_published_in_order_and_others_wait(
     assert YEAR - 60 < dispatcher.run() < YEAR
     assert YEAR - 60 < dispatcher.run([queue]) < YEAR
     assert dispatcher.run(["other.queue"]) == float("inf")
-    assert control.store.traffic.unsent(FAR, 9) == []
+    assert control.store.traffic.outbox.unsent(FAR, 9) == []
 
 
 def test_competing_processes_fire_each_timer_once(store: Store, state_url: str) -> None:
@@ -104,17 +105,17 @@ def test_competing_processes_fire_each_timer_once(store: Store, state_url: str) 
     with ThreadPoolExecutor(3) as pool:
         fired = [call_id for some in pool.map(fire, range(3)) for call_id in some]
     assert sorted(fired) == sorted(one.message.id for one in waiting)
-    assert len(store.traffic.unsent(FAR, 999)) == 200
+    assert len(store.traffic.outbox.unsent(FAR, 999)) == 200
 
 
 def test_a_repeated_commit_does_not_set_a_fired_timer_again(store: Store) -> None:
     again = stores.outgoing("c1", delay=0.001, attempt=2)
     retry = stores.finished("c1", again, result=None, status=CallStatus.RETRYING)
-    assert store.traffic.commit([retry]) == {"c1"}
-    assert store.traffic.unsent(FAR, 9) == []
+    assert store.traffic.recorder.commit([retry]).won == {"c1"}
+    assert store.traffic.outbox.unsent(FAR, 9) == []
     until_due(store)
     assert [timer.message for timer in store.timers.fire(9)] == [again.message]
-    assert store.traffic.commit([retry]) == {"c1"}
+    assert store.traffic.recorder.commit([retry]).won == {"c1"}
     assert store.timers.seconds_left() is None
 
 
@@ -142,7 +143,7 @@ def test_timers_stay_while_the_broker_is_unavailable(control: Control) -> None:
     closed.close()
     with pytest.raises(BrokerUnavailable):
         Dispatcher(replace(control, door=LazyBroker(lambda: closed))).run()
-    assert control.store.traffic.unsent(FAR, 9) == []
+    assert control.store.traffic.outbox.unsent(FAR, 9) == []
     assert [timer.message.again for timer in control.store.timers.fire(9)] == [True]
 
 
@@ -185,9 +186,9 @@ def test_delayed_messages_are_counted_and_listed_after_ready_ones(
 def test_a_message_that_no_broker_takes_is_refused_when_it_is_sent(
     control: Control, save: Socket
 ) -> None:
-    payloads = [calls.json_payload("1"), calls.bytes_payload(b"x" * 4 * MOST_SENT + b"x")]
+    payloads = [calls.json_payload("1"), calls.bytes_payload(b"x" * 4 * MAX_SENT + b"x")]
     with pytest.raises(PublishFailed, match="too large"):
-        calls.send(control, save, payloads, delay=60)
+        calls.send(control, save, payloads, SendOptions(delay=60))
     assert counts(control, SAVE) == (0, 0)
 
 
@@ -215,12 +216,12 @@ def test_a_call_whose_retry_is_purged_ends_until_the_purge_is_undone(
 ) -> None:
     again = stores.outgoing("c1", delay=YEAR, attempt=2)
     retry = stores.finished("c1", again, result=None, status=CallStatus.RETRYING)
-    control.store.traffic.commit([retry])
+    control.store.traffic.recorder.commit([retry])
     assert queues.purge(control, SAVE) == 1
     assert calls.find(control, "c1").status is CallStatus.CANCELLED
     undo.take_back(control, undo.due(control).entries)
     assert calls.find(control, "c1").status not in TERMINAL
-    known = control.store.traffic.finished(["c1"]).get("c1")
+    known = control.store.traffic.recorder.known(["c1"]).get("c1")
     assert known is None or not known.covers(2), "a worker runs the second attempt"
 
 
@@ -282,14 +283,14 @@ def test_cancelled_timers_are_due_once_all_workers_know_of_the_cancellation(
 
     def confirm(position: int) -> None:
         worker = Confirmation(network="shop", deployment="d", worker="w", pid=1, position=position)
-        store.traffic.confirm(worker, 600)
+        store.traffic.confirmations.confirm(worker, 600)
 
     confirm(0)
-    store.traffic.cancel(CallId("single"))
-    store.traffic.cancel_run(RunId("ended"))
+    store.traffic.cancels.cancel(CallId("single"))
+    store.traffic.cancels.cancel_run(RunId("ended"))
     cancelled = CancelledTimers(control)
     assert cancelled.run(store.revision()) == 0
-    confirm(store.traffic.last_cancellation())
+    confirm(store.traffic.confirmations.last_cancellation())
     assert cancelled.run(store.revision()) == 2
     assert {timer.message.id for timer in store.timers.fire(9)} == {"single", "member"}
 
@@ -321,5 +322,5 @@ def test_a_delay_that_an_earlier_release_left_in_the_outbox_becomes_a_timer(
     database.run(lambda: insert_new(database, "outbox", *rows), Mode.WRITE)
     outbox.sweep(control, FlowCache(control), FAR, 0.0)
     assert counts(control, SAVE) == (0, 1)
-    assert control.store.traffic.unsent(FAR, 9) == []
+    assert control.store.traffic.outbox.unsent(FAR, 9) == []
     assert 540 < control.store.timers.seconds_left() <= 600

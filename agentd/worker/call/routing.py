@@ -17,8 +17,8 @@ from typing import Any
 import msgspec
 
 from agentd.worker.call.retries import next_attempt
-from flowctl.broker.properties import check_body
 from flowctl.errors import TooLarge
+from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing
@@ -30,6 +30,7 @@ from flowctl.model.calls.plug_messages import (
     failure_document,
     substitute,
 )
+from flowctl.model.calls.values import NULL, Value, check_size
 from flowctl.model.networks.flow import Plug, PlugKind, Processor, Socket
 from flowctl.model.networks.naming import dead_queue, named_target
 from flowctl.model.networks.nodes import UNMATCHED, ProcessorType
@@ -38,11 +39,9 @@ from flowctl.model.states import CallStatus
 MAX_HOPS = 1000
 
 
-class CallOutput(msgspec.Struct):
+class CallOutput(Value, frozen=True):
     """One value that a call sends; only to the plug `plug` if that is set."""
 
-    body: bytes
-    content_type: str = "application/json"
     plug: str | None = None
 
 
@@ -52,8 +51,7 @@ class CallEnd(msgspec.Struct):
     started_at: datetime
     finished_at: datetime
     duration: float
-    result: bytes = b"null"
-    content_type: str = "application/json"
+    result: Value = NULL
     outputs: list[CallOutput] | None = None
     """Yielded values and those written to `plugs`; None: the result itself is sent."""
     scatter: bool = False
@@ -120,7 +118,7 @@ def _too_large(outgoing: Sequence[Outgoing]) -> Failure | None:
     """Return a failure for a call whose outputs exceed the size limit of every broker."""
     try:
         for message in outgoing:
-            check_body(message.message.body)
+            check_size(message.message)
     except TooLarge as error:
         return Failure(type="TooLarge", message=f"{error}: {error.remedy}")
     return None
@@ -146,7 +144,6 @@ def _succeeded(route: Route, message: Message, outcome: CallEnd, received_at: da
     return Finished(
         call=call,
         result=outcome.result,
-        content_type=outcome.content_type,
         outgoing=tuple(sent),
         record=route.processor.spec.track == "all",
     )
@@ -155,7 +152,7 @@ def _succeeded(route: Route, message: Message, outcome: CallEnd, received_at: da
 def _outputs(route: Route, message: Message, outcome: CallEnd) -> list[Outgoing]:
     outputs = outcome.outputs
     if outputs is None:
-        outputs = [CallOutput(outcome.result, outcome.content_type)]
+        outputs = [CallOutput(outcome.result.body, outcome.result.content_type)]
     sent = _send(route, message, outputs, outcome)
     used = {item.message.plug for item in sent}
     gathers = _inherited(message, outcome)
@@ -186,14 +183,8 @@ def _send(
             if outcome.scatter:
                 place = Gather(source.name, message.id, index, len(mine), source.id)
                 gathers = (*gathers, place)
-            sent.append(
-                Outgoing(
-                    queue=plug.queue,
-                    message=child_message(
-                        plug, message, index, output.body, output.content_type, gathers
-                    ),
-                )
-            )
+            child = child_message(plug, message, index, output, gathers)
+            sent.append(Outgoing(queue=plug.queue, message=child))
     return sent
 
 
@@ -244,12 +235,9 @@ def _failed(route: Route, message: Message, outcome: CallEnd, received_at: datet
     is_dead = all(plug.network != route.network for plug in plugs)
     # Such a call can be retried and fail again, and each report needs a separate ID.
     number = int(outcome.finished_at.timestamp() * 1e6) if is_dead else 0
-    document = msgspec.json.encode(failure)
+    document = Value(msgspec.json.encode(failure))
     sent = [
-        Outgoing(
-            queue=plug.queue,
-            message=child_message(plug, message, number, document, "application/json", gathers),
-        )
+        Outgoing(queue=plug.queue, message=child_message(plug, message, number, document, gathers))
         for plug in plugs
     ]
     sent += _absent(route, message, gathers, set())
@@ -304,29 +292,21 @@ def _call(
     *,
     outputs: int = 0,
 ) -> Call:
-    # By position, in the order of the fields: so many keywords take three times as long.
-    return Call(
-        message.id,
-        message.run_id,
-        message.parent,
-        route.network,
-        route.socket.name,
-        message.plug,
-        message.argument,
-        status,
-        message.attempt,
-        route.worker,
-        route.agent,
-        message.sent_at,
-        received_at,
-        outcome.started_at if outcome else None,
-        outcome.finished_at if outcome else received_at,
-        outcome.duration if outcome else None,
-        outputs,
-        outcome.failure if outcome else None,
-        outcome.printed if outcome else "",
-        len(outcome.result) if outcome and not outcome.failure else 0,
-        message.replays,
+    return call_of(
+        message,
+        network=route.network,
+        socket=route.socket.name,
+        status=status,
+        worker=route.worker,
+        agent=route.agent,
+        received_at=received_at,
+        started_at=outcome.started_at if outcome else None,
+        finished_at=outcome.finished_at if outcome else received_at,
+        duration=outcome.duration if outcome else None,
+        outputs=outputs,
+        failure=outcome.failure if outcome else None,
+        output=outcome.printed if outcome else "",
+        size=len(outcome.result.body) if outcome and not outcome.failure else 0,
     )
 
 

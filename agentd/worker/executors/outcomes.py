@@ -12,15 +12,15 @@ from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.emitted_events import emission
 from agentd.worker.call.routing import CallEnd, CallOutput
 from agentd.worker.call.transcript import Transcript
+from agentd.worker.intake.cancellations import CANCELLED
 from flowctl.clock import Clock
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.values import JSON, MAX_YIELDED, Value
 from flowctl.model.networks.flow import SourceKind
 
 log = logging.getLogger("call")
 
-MAX_YIELDED = 512 << 20
-"""Maximum bytes of the outputs of one call: the worker holds them all until it ends."""
 _OUTPUT = 256
 """Overhead of an output in bytes."""
 
@@ -48,12 +48,13 @@ def handle_frame(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd | None
 def done(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd:
     """Return the outcome in a DONE frame."""
     head, now = frame.head, clock.now()
-    outcome = CallEnd(item.started_at or now, now, float(head["duration"]), frame.body)
+    result = Value(frame.body, str(head.get("content_type", JSON)))
+    outcome = CallEnd(item.started_at or now, now, float(head["duration"]), result)
     outcome.outputs = item.outputs
     if item.transcript:
         outcome.printed = _printed(item, is_killed=False)
     if "content_type" in head:
-        outcome.content_type, outcome.routes = str(head["content_type"]), head.get("routes")
+        outcome.routes = head.get("routes")
         if head.get("generator"):
             outcome.scatter, outcome.outputs = True, item.outputs or []
     return outcome
@@ -87,7 +88,7 @@ def too_many_outputs(item: ActiveCall, clock: Clock) -> CallEnd | None:
 
 def cancelled(item: ActiveCall, clock: Clock) -> CallEnd:
     """Return the outcome of a cancelled call."""
-    return _ended(item, Failure(type="cancelled", message="cancelled by a user"), clock)
+    return _ended(item, CANCELLED, clock)
 
 
 def cut_short(item: ActiveCall, clock: Clock) -> CallEnd:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 import shutil
 import sys
-import threading
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from datetime import datetime
@@ -19,7 +18,6 @@ from flowctl.cli.frame.completion import complete_network, complete_processor
 from flowctl.cli.frame.flags import Flags, colorful
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, emit_json, json_text, say
-from flowctl.cli.frame.parameters import moment as parsed_time
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput, StateUnavailable
 from flowctl.graph.bottleneck import Limit
@@ -31,12 +29,14 @@ from flowctl.graph.picture import Options, draw
 from flowctl.graph.svg import svg
 from flowctl.graph.wrap import GraphSheet, lines, sheets
 from flowctl.model.networks.flow import Topology
+from flowctl.recipe.syntax.times import moment as parsed_time
 from flowctl.render.basics.table import VERSION
 from flowctl.services import object_names
 from flowctl.services.control import Control
 from flowctl.services.monitoring import flow_graphs, past_graphs
 from flowctl.services.monitoring.flow_graphs import GraphSelection, Reading
 from flowctl.services.networks import networks
+from flowctl.system.polling import poll
 from flowctl.text.formatting import age, clock_time
 
 app = command_app()
@@ -266,16 +266,15 @@ def _advice(limit: Limit) -> str:
 
 def _follow(view: View, flags: Flags) -> None:
     """Update the drawing every second until Ctrl-C."""
-    never, shown = threading.Event(), ""
+    shown = ""
     with _screen():
-        while True:
+        for _ in poll(_PAUSE):
             try:
                 shown = frame(view, flags)
                 emit(shown)
             except StateUnavailable as error:
                 emit(f"{shown}\r\n{error.message}: the graph is not up to date\x1b[K")
             sys.stdout.flush()
-            never.wait(_PAUSE)
 
 
 def frame(view: View, flags: Flags) -> str:

@@ -17,7 +17,6 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import (
     DEEPEST,
     Canvas,
-    Follow,
     Launch,
     Node,
     Pipeline,
@@ -26,9 +25,16 @@ from flowctl.model.calls.canvas import (
     name_of,
     nodes,
 )
-from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.commits import Committed, Finished
 from flowctl.model.calls.inputs import keep
-from flowctl.model.calls.messages import Outgoing, Payload
+from flowctl.model.calls.messages import (
+    DEFAULT_OPTIONS,
+    Outgoing,
+    Payload,
+    SendOptions,
+    run_attributes,
+)
+from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId, RunId, call_ids
 from flowctl.model.networks.embedding import EntrySocket
@@ -65,14 +71,14 @@ def send(
     control: Control,
     program: Node,
     payloads: Sequence[Payload],
+    options: SendOptions = DEFAULT_OPTIONS,
     *,
     network: str = "",
-    key: str = "",
     first: int = 0,
 ) -> list[CallId]:
     """Send each payload through a canvas; return the calls that represent each canvas as a whole.
 
-    They are durable when this returns. With `key`, repeated sends are recognised and run once.
+    They are durable when this returns. Of the options, the key and the `RunAttributes` apply.
     `first` is the position of the first payload among all with that key.
 
     Raises:
@@ -80,9 +86,9 @@ def send(
         NotFound: there is no such socket.
         Refused: the key belongs to a cancelled canvas.
     """
-    begun = prepare(control, program, payloads, network=network, key=key, first=first)
+    begun = prepare(control, program, payloads, options, network=network, first=first)
     start(control, begun)
-    ended = control.store.traffic.ended(begun.ids()) if key else []
+    ended = control.store.traffic.calls.ended(begun.ids()) if options.key else []
     if len(ended) == len(payloads) > 0 and all(
         call.status is CallStatus.CANCELLED for call in ended
     ):
@@ -94,9 +100,9 @@ def prepare(
     control: Control,
     program: Node,
     payloads: Sequence[Payload],
+    options: SendOptions = DEFAULT_OPTIONS,
     *,
     network: str = "",
-    key: str = "",
     first: int = 0,
     expects_reply: bool = False,
 ) -> Begun:
@@ -109,42 +115,42 @@ def prepare(
     program, home, known = resolved(control, whole(program), network)
     now = control.clock.now()
     reply_to = control.broker.reply_address(home) if expects_reply else ""
+    ids = call_ids(f"{home}.canvas", options.key, range(first, first + len(payloads)))
+    name, attributes = name_of(program), run_attributes(options)
+    canvases = [
+        Canvas(
+            id=id_,
+            run_id=id_,
+            network=home,
+            program=program,
+            name=name,
+            reply_to=reply_to,
+            **attributes,
+        )
+        for id_ in ids
+    ]
     made = [
-        _begun(program, payload, CallId(_id(home, key, index)), home, now, reply_to)
-        for index, payload in enumerate(payloads, first)
+        _launch(canvas, payload, now) for canvas, payload in zip(canvases, payloads, strict=True)
     ]
     return Begun(tuple(made), tuple(known), expects_reply=bool(reply_to))
 
 
-def start(control: Control, begun: Begun) -> Follow:
+def start(control: Control, begun: Begun) -> Committed:
     """Send canvases; they are durable when this returns."""
     control.may_write(Right.SEND, *{item.call.network for item in begun.items})
-    follow = control.store.traffic.conclude(begun.items)
-    _publish(control, [message for more in follow.values() for message in more], begun.sockets)
-    return follow
+    committed = control.store.traffic.recorder.commit(begun.items)
+    first_steps = [step for steps in committed.next_steps.values() for step in steps]
+    _publish(control, first_steps, begun.sockets)
+    return committed
 
 
-def _id(network: str, key: str, index: int) -> str:
-    return call_ids(f"{network}.canvas", key, [index])[0]
-
-
-def _begun(
-    program: Node, payload: Payload, id_: CallId, network: str, now: datetime, reply_to: str
-) -> Finished:
-    canvas = Canvas(
-        id=id_,
-        run_id=id_,
-        network=network,
-        program=program,
-        name=name_of(program),
-        reply_to=reply_to,
-    )
+def _launch(canvas: Canvas, value: Value, now: datetime) -> Finished:
     root = Call(
-        id=id_,
-        run_id=RunId(id_),
+        id=canvas.id,
+        run_id=RunId(canvas.run_id),
         parent="",
-        network=network,
-        socket=name_of(program),
+        network=canvas.network,
+        socket=canvas.name,
         plug="",
         argument="",
         status=CallStatus.WAITING,
@@ -158,8 +164,7 @@ def _begun(
         duration=None,
         outputs=0,
     )
-    launch = Launch(canvas=canvas, body=payload.body, content_type=payload.content_type)
-    return Finished(call=root, launch=launch, given=keep(payload.content_type, payload.body))
+    return Finished(call=root, launch=Launch(canvas=canvas, input=value), given=keep(value))
 
 
 def _publish(control: Control, outgoing: Sequence[Outgoing], known: Sequence[Socket]) -> None:
@@ -173,7 +178,7 @@ def _publish(control: Control, outgoing: Sequence[Outgoing], known: Sequence[Soc
                 control, [socket_spec for one in known for socket_spec in queues.socket_specs(one)]
             )
             refused = _refused(control, some)
-        control.store.traffic.sent(
+        control.store.traffic.outbox.mark_sent(
             [message for message in some if message.message.id not in refused]
         )
 

@@ -18,7 +18,7 @@ from flowctl.errors import InvalidInput, TimedOut
 from flowctl.model.calls.call_queries import CallFilter, RunCount
 from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.canvas import COMPLETE, START
-from flowctl.model.calls.messages import Payload
+from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.ids import RunId, new_id
 from flowctl.model.local_run import SocketInputs
 from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec
@@ -211,7 +211,7 @@ def execute(
     seeds = sum(len(feed.payloads) for feed in begun)
     for feed in begun:
         target = sockets.find(control, f"{recipe.spec.name}/{feed.socket}")
-        calls.send(control, target, feed.payloads, run_id=run_id)
+        calls.send(control, target, feed.payloads, SendOptions(run_id=run_id))
     count = _await_end_of_run(control, recipe.spec, run_id, seeds, timeout, on_progress)
     seconds = control.clock.monotonic() - began
     return harvest(control, recipe.spec, run_id, count, seconds, given)
@@ -228,7 +228,7 @@ def _await_end_of_run(
     last: list[RunCount] = []
 
     def look() -> waiting.ConditionState:
-        count = control.store.traffic.run_count(run_id)
+        count = control.store.traffic.calls.run_count(run_id)
         last[:] = [count]
         sentence = _standing(control, spec, count)
         on_progress(Progress(count=count, seeds=seeds, sentence=sentence))
@@ -279,9 +279,9 @@ def harvest(
     """Return the recorded results of a run that has ended."""
     ends = sinks(spec, given)
     results: dict[str, list[Result]] = {name: [] for name in ends}
-    for call, result in control.store.traffic.results_of(run_id, ends):
+    for call, result in control.store.traffic.calls.results_of(run_id, ends):
         results.setdefault(call.socket, []).append(result)
-    failures, _ = control.store.traffic.calls(
+    failures, _ = control.store.traffic.calls.page(
         CallFilter(run_id=run_id, status=(CallStatus.FAILED,), limit=20, ascending=True)
     )
     return RunResults(

@@ -12,7 +12,8 @@ from peewee import JOIN, SQL, Case, fn
 from flowctl.errors import InvalidInput, NotFound, StateDenied
 from flowctl.model.calls.call_queries import SORTED_AT_ONCE, CallFilter, InputRate, RunCount
 from flowctl.model.calls.calls import Call, Result
-from flowctl.model.calls.inputs import Input, restore
+from flowctl.model.calls.inputs import restore
+from flowctl.model.calls.values import JSON, Value
 from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
 from flowctl.model.summaries import RunRow
 from flowctl.state.calls.cancels import forget_cancelled
@@ -48,7 +49,7 @@ Place = tuple[Any, int]
 class Calls(Repository):
     """Recorded calls."""
 
-    def call(self, id_or_prefix: str) -> Call:
+    def get(self, id_or_prefix: str) -> Call:
         """Return one call with its printed output, if this account may read that.
 
         Raises:
@@ -79,7 +80,7 @@ class Calls(Repository):
         return Call(**dict(zip(names, found[0], strict=True)))
 
     @snapshot
-    def calls(self, filter: CallFilter) -> tuple[list[Call], int]:  # noqa: A002
+    def page(self, filter: CallFilter) -> tuple[list[Call], int]:  # noqa: A002
         """Return a page of calls, without printed output, and their total number.
 
         If `most` limits the count, a result of `most` + 1 means that there are more.
@@ -91,7 +92,7 @@ class Calls(Repository):
         return [_call(row) for row in page], self._counted(where, filter.most)
 
     @reading
-    def calls_after(
+    def page_after(
         self,
         filter: CallFilter,  # noqa: A002
         place: Place | None = None,
@@ -118,8 +119,8 @@ class Calls(Repository):
         return int(self.database.rows(some.select_from(fn.COUNT(SQL("*"))))[0][0])
 
     @reading
-    def call_count(self, filter: CallFilter) -> int:  # noqa: A002
-        """Return how many calls there are of which `calls` returns a page."""
+    def count(self, filter: CallFilter) -> int:  # noqa: A002
+        """Return how many calls there are of which `page` returns a page."""
         return count(self.database, CallRow, *_conditions(filter))
 
     @reading
@@ -143,7 +144,7 @@ class Calls(Repository):
         return load(self.database, Result, ResultRow, *where, order=(ResultRow.call_id,))
 
     @reading
-    def input(self, call_id: str) -> Input | None:
+    def input(self, call_id: str) -> Value | None:
         """Return the input of a call, or None if it was not recorded."""
         rows = select(self.database, [CallRow.input, CallRow.input_type], CallRow.id == call_id)
         return restore(*rows[0]) if rows else None
@@ -273,7 +274,7 @@ class Calls(Repository):
                 CallRow.network == network,
                 CallRow.at >= since,
                 CallRow.finished_at.is_null(False),
-                ResultRow.content_type == "application/json",
+                ResultRow.content_type == JSON,
                 fn.LENGTH(ResultRow.body) <= _SHORT,
             )
             .order_by(CallRow.at.desc())
@@ -312,12 +313,12 @@ class Calls(Repository):
         return [
             (
                 _call(row[:cut]),
-                Result(**dict(zip(names, row[cut:], strict=True))) if row[cut] else None,
+                Result(**dict(zip(names, row[cut:], strict=True))) if row[-1] else None,
             )
             for row in self.database.rows(query)
         ]
 
-    def delete_calls(self, filter: CallFilter) -> int:  # noqa: A002
+    def delete(self, filter: CallFilter) -> int:  # noqa: A002
         """Delete the calls that match a filter, and return their number.
 
         Open calls are kept, unless the filter selects their status. `limit` and `offset` are ignored.

@@ -67,29 +67,16 @@ class Broker:
         return taken
 
 
-def pool(*, busy: int) -> Any:
-    return SimpleNamespace(working=lambda: [None] * busy, serving=lambda: ["one executor"])
-
-
 def came_back(times: int) -> ActiveCall:
     return item(route(), redelivered=True, deliveries=times)
-
-
-def test_a_call_that_came_back_a_few_times_starts_at_once(keeper: Committer, store: Store) -> None:
-    assert keeper.may_run(came_back(DOUBTED_AFTER), pool(busy=0))
-    assert store.events.lost_starts("c1", 9) == 0
 
 
 def test_a_doubted_call_starts_after_its_start_is_on_record(
     keeper: Committer, store: Store, told: SimpleQueue[list[ActiveCall]]
 ) -> None:
     one = came_back(DOUBTED_AFTER + 1)
-    assert not keeper.may_run(one, pool(busy=1))
-    assert store.events.lost_starts("c1", 9) == 0
-    for _ in range(3):  # the core asks at each turn
-        keeper.may_run(one, pool(busy=0))
-    assert told.get(timeout=PATIENCE) == []
-    assert keeper.may_run(one, pool(busy=0))
+    keeper.count_starts([one])
+    assert told.get(timeout=PATIENCE) == [one]
     assert store.events.lost_starts("c1", 9) == 1
 
 
@@ -107,7 +94,7 @@ def test_a_call_that_lost_its_worker_each_time_is_given_up(
     keeper.look([one])
     assert told.get(timeout=PATIENCE) == []
     assert released.get(timeout=PATIENCE) == [one]
-    call = store.traffic.call("c1")
+    call = store.traffic.calls.get("c1")
     assert call.status is CallStatus.FAILED
     assert call.failure is not None
     assert call.failure.type == "poison"
