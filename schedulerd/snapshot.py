@@ -6,11 +6,11 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from flowctl.model.cluster.findings import Finding, Severity
-from flowctl.planning import findings
 from flowctl.broker.base import Depth
 from flowctl.errors import BrokerUnavailable
+from flowctl.model.cluster.findings import Finding
 from flowctl.model.cluster.placement import Fleet
+from flowctl.planning import findings
 from flowctl.services.cluster import obstacles
 from flowctl.services.control import Control
 from schedulerd.flow_cache import REVISION_MAX_AGE, CachedFlows, FlowCache
@@ -51,7 +51,9 @@ class SnapshotReader:
         self._taken = now, current
         return current
 
-    def _queues(self, model: CachedFlows, fleet: Fleet) -> tuple[Mapping[str, Depth], Finding | None]:
+    def _queues(
+        self, model: CachedFlows, fleet: Fleet
+    ) -> tuple[Mapping[str, Depth], Finding | None]:
         """Return the depths of all queues, and why the broker refuses messages."""
         if not model.queues:
             return {}, None

@@ -10,9 +10,9 @@ from typing import Any
 
 from msgspec import Struct
 
-from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.calls.calls import Call, Event, Result
 from flowctl.model.calls.values import Value
+from flowctl.model.cluster.findings import Finding
 from flowctl.model.cluster.fleet import Agent, Lease
 from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.locks import Lock

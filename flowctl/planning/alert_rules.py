@@ -18,11 +18,11 @@ from typing import Any
 
 from msgspec import structs
 
-from flowctl.planning.findings import WAITING
 from flowctl.config import toml_source
 from flowctl.config.toml_source import Written
 from flowctl.model.cluster.alerts import METRICS, Rule
 from flowctl.model.networks.naming import nearest
+from flowctl.planning.findings import WAITING
 from flowctl.text.formatting import count, duration, number_of, plural
 
 FILE = "alerts.toml"

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import datetime
 
-from flowctl.model.cluster.findings import Finding, Severity
-from flowctl.planning import findings
 from msgspec.structs import replace
+
+from flowctl.model.cluster.findings import Finding
 from flowctl.model.cluster.fleet import Agent, Deployment
 from flowctl.model.networks.flow import Processor
-from flowctl.model.states import GONE, AgentStatus, Desired, ProcessorStatus
+from flowctl.model.states import AgentStatus, Desired, ProcessorStatus
+from flowctl.planning import findings
 from flowctl.planning.desired_concurrency import is_eligible, target_concurrency
-
 
 
 def needs_scheduler(processor: Processor) -> bool:

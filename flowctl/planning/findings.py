@@ -5,7 +5,7 @@ Services and the scheduler read the objects; `services/monitoring/checks.py` run
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from datetime import datetime, timedelta
 
 from msgspec.structs import replace

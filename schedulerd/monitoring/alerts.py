@@ -6,23 +6,21 @@ The sentence of an active alert follows the finding about its object, which `flo
 from __future__ import annotations
 
 import logging
-from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from math import inf
 
 from msgspec.structs import replace
 
-from flowctl.model.cluster.findings import Finding, Severity
-from flowctl.planning import findings
 from flowctl.broker.base import Depth, QueueSpec
 from flowctl.errors import InvalidInput
-from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.alerts import METRICS, Alert, Rule
+from flowctl.model.cluster.findings import Finding
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.networks.flow import Processor, Socket
 from flowctl.model.networks.schedule import Catchup
-from flowctl.model.states import AgentStatus, CallStatus, Desired
+from flowctl.model.states import AgentStatus, Desired
+from flowctl.planning import findings
 from flowctl.planning.alert_rules import MEASUREMENTS, sentence
 from flowctl.planning.alerts import (
     Key,
@@ -89,7 +87,9 @@ class AlertMonitor:
             self._control.store.alerts.reword(reworded, term=self._term)
         return len(new) + len(over)
 
-    def _readings(self, seen: Snapshot, failures: Failures, now: datetime, moment: float) -> Readings:
+    def _readings(
+        self, seen: Snapshot, failures: Failures, now: datetime, moment: float
+    ) -> Readings:
         failed = {(finding.network, finding.processor): count for finding, count in failures}
         adaptors = self._adaptors.statuses()
         return {
@@ -118,7 +118,10 @@ class AlertMonitor:
             found["certificate", "", name, "expires"] = expiry
         return {
             **{subject: finding.text for subject, finding in found.items() if finding},
-            **{("adaptor", "", place, "failing"): why for place, _, why in self._adaptors.statuses()},
+            **{
+                ("adaptor", "", place, "failing"): why
+                for place, _, why in self._adaptors.statuses()
+            },
         }
 
     def _blocked_for(self, is_blocked: bool, moment: float) -> float:

@@ -41,7 +41,7 @@ def test_calls_behind_a_rate_limit_are_seen_and_purged(cluster: Cluster, tmp_pat
     command.ok("-q", "send", "p.f", "--each", "-", stdin="1\n" * SENT)
     with cluster.control() as control:
         until(ran.exists, "the first call runs")
-        reasons = {reason.what: reason.remedy for reason in why.why(control, "w/p")[1]}
+        reasons = {reason.text: reason.remedy for reason in why.why(control, "w/p")[1]}
         assert "the rate limit of p allows 1/s" in reasons
         assert not any("scale" in remedy for remedy in reasons.values())
         purged = queues.purge(control, "w.p.f")

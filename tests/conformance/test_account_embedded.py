@@ -104,7 +104,7 @@ def test_outdated_copies_are_reported_and_updated(team: Team, tmp_path: Path) ->
 
     def reported(control: Control) -> list[str]:
         found = [item for item in doctor.examine(control) if item.check == "copies"]
-        return [f"{item.said}: {item.remedy}" for item in found]
+        return [f"{item.text}: {item.remedy}" for item in found]
 
     team.add("scheduler", Role.SCHEDULER)
     with team.store("bill_dev") as store:

@@ -239,7 +239,7 @@ def test_the_lock_is_deleted_and_restored_with_its_processor(people: People) -> 
 def test_why_explains_the_lock(people: People) -> None:
     locks.lock(people.ana, "network", "shop", "month end")
     _, reasons = why.why(people.ben, "parse")
-    assert reasons[-1].what.startswith("network shop is locked by ana@host since ")
+    assert reasons[-1].text.startswith("network shop is locked by ana@host since ")
     assert reasons[-1].remedy == "flowctl unlock network shop"
 
 

@@ -68,8 +68,8 @@ def save(control: Control) -> Socket:
 def test_an_alarm_shows_wherever_one_looks(home: Control) -> None:
     said = "the broker accepts no messages: low on memory"
     assert any(said in problem for problem in status.read(home).problems)
-    assert [each.said for each in doctor.examine(home) if each.grade == "fail"] == [said]
-    assert said in [finding.what for finding in overview.read(home).findings]
+    assert [each.text for each in doctor.examine(home) if each.grade == "fail"] == [said]
+    assert said in [finding.text for finding in overview.read(home).findings]
     term = home.store.scheduling.acquire("test", 1e6).term
     AlertMonitor(home, SnapshotReader(home, FlowCache(home)), Adaptors(home, term), term).run(
         home.clock.now()

@@ -22,10 +22,12 @@ from agentd.worker.intake.consumer import Consumer
 from flowctl.broker.base import QueueSpec
 from flowctl.config.settings import load
 from flowctl.errors import StateUnavailable
+from flowctl.model.cluster.findings import Finding
 from flowctl.model.ids import new_id
 from flowctl.model.networks.naming import LEADER_QUEUE
 from flowctl.services.cluster import fleet, obstacles
 from flowctl.services.control import Control, open_control
+from flowctl.services.monitoring import checks
 from schedulerd.election.leader_sign import LeaderSign
 from schedulerd.fleet.fleet_health import AgentMonitor
 from schedulerd.policy import Policy
@@ -60,17 +62,18 @@ def control(
 def test_a_host_uses_the_time_of_the_database(
     control: Control, monkeypatch: pytest.MonkeyPatch, days: int, word: str
 ) -> None:
+    def clock_findings(control: Control) -> list[Finding]:
+        found = checks.run(checks.observe(control, with_broker=False))
+        return [finding for finding in found if finding.check == "clock"]
+
     control.store.scheduling.acquire("test", 3600)
     real = time.time
     monkeypatch.setattr(time, "time", lambda: real() + days * 86_400)
     with open_control(control.settings) as later:  # it starts with the wrong clock
         for one in (control, later):
             assert fleet.leader(one) is not None
-            (said,) = until(
-                lambda one=one: (one.store.revision(), obstacles.wrong_clocks(one, []))[1],
-                "the clock is read",
-            )
-            assert said.endswith(f"{word} the database's")
+            (finding,) = until(lambda one=one: clock_findings(one), "the clock is read")
+            assert finding.text.endswith(f"{word} the database's")
             assert abs(one.clock.now() - datetime.fromtimestamp(real(), UTC)) < timedelta(hours=1)
 
 

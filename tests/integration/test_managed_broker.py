@@ -70,9 +70,9 @@ def test_limits_of_the_virtual_host_are_named(shared_rabbit: RabbitServer, tmp_p
             stores.apply(control.store, stores.shop())
             address = shared_rabbit.manage().replace("//", f"//limits:{PASSWORD}@")
             enough, lacking = connections.at_broker(control, address)
-    assert enough.what == "up to 12 connections are needed at RabbitMQ; max-connections allows 50"
+    assert enough.text == "up to 12 connections are needed at RabbitMQ; max-connections allows 50"
     assert not enough.remedy
-    assert lacking.what == "up to 8 queues are needed at RabbitMQ; max-queues allows 1"
+    assert lacking.text == "up to 8 queues are needed at RabbitMQ; max-queues allows 1"
     assert lacking.remedy
 
 

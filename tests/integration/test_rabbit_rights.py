@@ -143,7 +143,7 @@ def test_doctor_names_missing_rights(shared_rabbit: RabbitServer, tmp_path: Path
         stores.apply(control.store, stores.shop())
         (found,) = [each for each in doctor.examine(control) if each.check == "rights"]
     assert found.grade == "fail"
-    assert "exchange 'amq.default' in vhost '/' refused for user 'web'" in found.said
+    assert "exchange 'amq.default' in vhost '/' refused for user 'web'" in found.text
     assert "set_permissions -p / web" in found.remedy
 
 

@@ -7,7 +7,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from flowctl.model.cluster.findings import Finding, Severity
+from flowctl.model.cluster.findings import Finding
 from flowctl.render.basics.table import Field, Sheet, attributes, build
 
 FINDINGS = (

@@ -6,11 +6,11 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from flowctl.model.cluster.findings import Finding, Severity
-from flowctl.planning.findings import DEAD_LETTERS
+from flowctl.model.cluster.findings import Finding
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.states import AgentStatus
 from flowctl.model.summaries import Overview, QueueRates, Values
+from flowctl.planning.findings import DEAD_LETTERS
 from flowctl.render.basics.charts import gauge, sparkline
 from flowctl.render.basics.lines import EMPTY, Line, line
 from flowctl.render.basics.listing import cut, elide
@@ -21,7 +21,12 @@ _SPARK = 24
 """Cells of a small chart."""
 _QUEUES = 5
 _MORE = 12
-_VIEWS = {"broker": "queues", "scheduler": "schedulers", "agents": "hosts", "transactions": "events"}
+_VIEWS = {
+    "broker": "queues",
+    "scheduler": "schedulers",
+    "agents": "hosts",
+    "transactions": "events",
+}
 """The view to open for each check, if its finding is not about one object."""
 _ROOMY = 66
 """The minimum width at which the number of processors is shown."""
@@ -140,7 +145,10 @@ def _document(overview: Overview, finding: Finding) -> dict[str, object]:
             return {"requested_status": str(agent.requested_status)}
     for processor in overview.processors if finding.kind == "processor" else ():
         if (processor.network, processor.name) == (finding.network, finding.name):
-            return {"cpus": processor.spec.cpus, "requested_status": str(processor.requested_status)}
+            return {
+                "cpus": processor.spec.cpus,
+                "requested_status": str(processor.requested_status),
+            }
     queues = overview.queues if finding.kind == "queue" else ()
     return next(({"ready": queue.ready} for queue in queues if queue.name == finding.name), {})
 

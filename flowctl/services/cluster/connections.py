@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 
+from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.placement import Fleet
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.model.states import GONE
 from flowctl.planning.desired_concurrency import is_eligible, target_concurrency
-from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from flowctl.state.backends.connections import LEAST_SPARE, TOO_MANY_REMEDY, of_daemons

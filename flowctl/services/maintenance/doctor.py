@@ -7,22 +7,18 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from datetime import timedelta
+from functools import partial
 from pathlib import Path
 from socket import gethostname
-from functools import partial
 from typing import NamedTuple
 
-from msgspec import Struct
-
 import flowctl
-from flowctl.model.cluster.findings import Finding, Severity
-from flowctl.planning import findings
-from flowctl.services.monitoring import checks
 from flowctl.config.settings import redact
 from flowctl.errors import BrokerUnavailable, Denied, FlowError, Unavailable
 from flowctl.model.cluster.access import Right, Role
+from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.states import GONE, AgentStatus
+from flowctl.planning import findings
 from flowctl.planning.shortage import why_forbidden
 from flowctl.services.access import accounts, shared_broker
 from flowctl.services.cluster import connections, fleet, obstacles
@@ -30,9 +26,8 @@ from flowctl.services.control import Control
 from flowctl.services.hosts import distribution, local_daemons
 from flowctl.services.maintenance import certificates, missing_credentials
 from flowctl.services.maintenance.supported_releases import find_release
-from flowctl.services.networks import outdated_copies
+from flowctl.services.monitoring import checks
 from flowctl.services.queues import broker_policies, queues
-from flowctl.text.formatting import first_of
 
 _LOW_DISK = 1024**3
 MOST_TRIED = 10
@@ -116,17 +111,15 @@ def _release(check: str, text: str) -> Finding:
     if release.is_supported:
         return Finding(check, Severity.OK, f"{text} ({release.range})")
     return Finding(
-        check,
-        Severity.NOTICE,
-        f"{text} is too old ({release.range})",
-        f"upgrade {release.product}")
+        check, Severity.NOTICE, f"{text} is too old ({release.range})", f"upgrade {release.product}"
+    )
 
 
 def _systemd(_control: Control) -> Iterator[Finding]:
     """Check systemd where it runs this machine."""
     program = shutil.which("systemctl")
     if program and Path("/run/systemd/system").exists():
-        done = subprocess.run([program, "--version"], capture_output=True, text=True, False)
+        done = subprocess.run([program, "--version"], capture_output=True, text=True, check=False)
         yield _release("systemd", done.stdout.partition(" (")[0].strip())
 
 
@@ -149,10 +142,8 @@ def _disk(control: Control) -> Iterator[Finding]:
     low = free < _LOW_DISK
     text = f"{free / 1024**3:.1f} GiB free at {folder}"
     yield Finding(
-        "disk",
-        Severity.NOTICE if low else Severity.OK,
-        text,
-        "free disk space" if low else "")
+        "disk", Severity.NOTICE if low else Severity.OK, text, "free disk space" if low else ""
+    )
 
 
 def _database(control: Control) -> Iterator[Finding]:
@@ -226,9 +217,7 @@ def _policies(control: Control, management: str) -> Iterator[Finding]:
         return
     for limit in limits:
         severity = Severity.CRITICAL if limit.loses_messages else Severity.NOTICE
-        yield Finding(
-            "policies", severity, limit.sentence, broker_policies.REMEDY
-        )
+        yield Finding("policies", severity, limit.sentence, broker_policies.REMEDY)
     if not limits:
         yield Finding("policies", Severity.OK, "none limits the queues of flowctl")
 

@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterator
 from contextlib import suppress
 
 from flowctl.errors import Denied, Misconfigured
-from flowctl.services.access import secret_keys
 from flowctl.model.cluster.findings import Finding, Severity
+from flowctl.services.access import secret_keys
 from flowctl.services.control import Control
 from flowctl.text.formatting import first_of, plural
 
@@ -23,7 +23,10 @@ def passwords(control: Control) -> Iterator[Finding]:
         with suppress(Denied):
             lacking = control.store.dumps.accounts_without_password()
             if names := sorted(account.name for account in accounts if account.name in lacking):
-                yield Finding("passwords", Severity.NOTICE, f"no password since the restoration: {first_of(names)}",
+                yield Finding(
+                    "passwords",
+                    Severity.NOTICE,
+                    f"no password since the restoration: {first_of(names)}",
                     "for each account: flowctl user passwd NAME",
                 )
 
@@ -37,6 +40,9 @@ def keys(control: Control) -> Iterator[Finding]:
             with suppress(Misconfigured):  # an unreadable file has no keys
                 known = secret_keys.read(file)
             if count := sum(secret.key_id not in known for secret in secrets):
-                yield Finding("secrets", Severity.NOTICE, f"the key of {plural(count, 'secret')} is missing in {file}",
+                yield Finding(
+                    "secrets",
+                    Severity.NOTICE,
+                    f"the key of {plural(count, 'secret')} is missing in {file}",
                     "copy secret.keys to each host with an agent, or: flowctl secret set NAME",
                 )

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from flowctl.model.cluster.findings import Finding, Severity
-from flowctl.planning import findings
+from flowctl.model.cluster.findings import Finding
 from flowctl.model.networks.flow import Plug, Processor, Socket
-from flowctl.model.networks.naming import with_queue
-from flowctl.model.states import Desired
+from flowctl.model.networks.naming import DEAD, with_queue
 from flowctl.model.summaries import QueueRow
+from flowctl.planning import findings
 from flowctl.recipe.syntax.units import rate_text
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
@@ -37,7 +36,12 @@ def obstacle(processor: Processor) -> Finding | None:
     return next(iter(findings.of_processor(processor)), None) or rate_limit(processor)
 
 
-def explained(control: Control, rows: Sequence[QueueRow], network: str = "", processors: Sequence[Processor] = ()) -> list[QueueRow]:
+def explained(
+    control: Control,
+    rows: Sequence[QueueRow],
+    network: str = "",
+    processors: Sequence[Processor] = (),
+) -> list[QueueRow]:
     """Return queues with the reason why their messages are not consumed; `processors` saves reading them."""
     if not any(row.ready for row in rows):
         return list(rows)
@@ -68,6 +72,24 @@ def reason(control: Control, queue: str) -> str:
     return explained(control, [replace(row, ready=depth.ready, consumers=depth.consumers)])[
         0
     ].reason
+
+
+def finding(row: QueueRow) -> Finding | None:
+    """Return the finding about a queue whose messages are not consumed; `row` needs its reason."""
+    if not row.held:
+        return None
+    if has_dead_letters(row):
+        return findings.dead_letters(row.name, row.reader if row.role == "dead" else "", row.held)
+    if row.role == LEFT:
+        return findings.orphaned_messages(row.name, row.held)
+    if not row.reason:
+        return None
+    return findings.waiting_messages(row.name, row.reader, row.due, row.reason)
+
+
+def has_dead_letters(row: QueueRow) -> bool:
+    """Return whether a queue is for the dead letters of a socket, which may have been removed."""
+    return row.role == "dead" or (row.role == LEFT and row.name.endswith(DEAD))
 
 
 def _reader(end: Socket | Plug) -> str:

@@ -19,7 +19,6 @@ from flowctl.model.cluster.alerts import subject
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.fleet import Agent, Lease, Worker
 from flowctl.model.networks.flow import Processor
-from flowctl.model.networks.naming import DEAD
 from flowctl.model.states import CallStatus, DeploymentStatus
 from flowctl.model.summaries import QueueRow
 from flowctl.planning import findings
@@ -29,7 +28,6 @@ from flowctl.services.control import Control
 from flowctl.services.monitoring import alerts, blocked_messages
 from flowctl.services.object_names import scope, unknown
 from flowctl.services.queues import queues
-from flowctl.services.queues.orphaned_queues import LEFT
 from flowctl.text.formatting import age, duration
 
 _LONG_TRANSACTION = 60.0
@@ -127,25 +125,7 @@ def _deployments(seen: Observation) -> Iterator[Finding]:
 
 
 def _queues(seen: Observation) -> Iterator[Finding]:
-    return filter(None, map(of_queue, seen.queues or ()))
-
-
-def of_queue(row: QueueRow) -> Finding | None:
-    """Return the finding about a queue whose messages are not consumed; `row` needs its reason."""
-    if not row.held:
-        return None
-    if has_dead_letters(row):
-        return findings.dead_letters(row.name, row.reader if row.role == "dead" else "", row.held)
-    if row.role == LEFT:
-        return findings.orphaned_messages(row.name, row.held)
-    if not row.reason:
-        return None
-    return findings.waiting_messages(row.name, row.reader, row.due, row.reason)
-
-
-def has_dead_letters(row: QueueRow) -> bool:
-    """Return whether a queue is for the dead letters of a socket, which may have been removed."""
-    return row.role == "dead" or (row.role == LEFT and row.name.endswith(DEAD))
+    return filter(None, map(blocked_messages.finding, seen.queues or ()))
 
 
 def _calls(seen: Observation) -> Iterator[Finding]:
@@ -158,9 +138,9 @@ def recent_failures(control: Control, network: str = "") -> list[tuple[Finding, 
         network=network, status=(CallStatus.FAILED,), limit=_MOST_FAILURES, most=1,
         since=control.clock.now() - timedelta(minutes=1),
     )  # fmt: skip
-    traffic = control.store.traffic
+    records = control.store.traffic.calls
     failed: dict[tuple[str, str], list[Call]] = {}
-    for call in traffic.calls(recent)[0] if traffic.call_count(recent) else ():
+    for call in records.page(recent)[0] if records.count(recent) else ():
         failed.setdefault((call.network, call.socket.partition(".")[0]), []).append(call)
     return [
         (findings.failed_calls(calls[0], len(calls), "in the last minute"), len(calls))
@@ -169,7 +149,9 @@ def recent_failures(control: Control, network: str = "") -> list[tuple[Finding, 
 
 
 def _library(seen: Observation) -> Iterator[Finding]:
-    processors = {f"{item.network}/{item.name}": item for item in seen.processors if item.spec.library}
+    processors = {
+        f"{item.network}/{item.name}": item for item in seen.processors if item.spec.library
+    }
     if processors:
         from flowctl.services.editing import library  # loads the recipe parser
 
@@ -181,7 +163,9 @@ def _copies(seen: Observation) -> Iterator[Finding]:
     if users := {processor.network for processor in seen.processors if processor.spec.network}:
         from flowctl.services.networks import outdated_copies
 
-        yield from filter(None, (outdated_copies.check(seen.control, name) for name in sorted(users)))
+        yield from filter(
+            None, (outdated_copies.check(seen.control, name) for name in sorted(users))
+        )
 
 
 def _clocks(seen: Observation) -> Iterator[Finding]:
@@ -236,14 +220,3 @@ CHECKS: tuple[Callable[[Observation], Iterable[Finding]], ...] = (
     _transactions,
     _alerts,
 )
-
-
-def of_agent(control: Control, agent: Agent, workers: Iterable[Worker]) -> list[Finding]:
-    """Return the findings about one agent, for its details."""
-    has_scheduler = fleet.leader(control) is not None
-    return list(findings.of_agent(agent, workers, control.clock.now(), has_scheduler=has_scheduler))
-
-
-def of_processor(control: Control, processor: Processor) -> list[Finding]:
-    """Return the findings about the state of one processor, for its details."""
-    return findings.of_processor(health.live(control, processor))

@@ -12,7 +12,6 @@ from datetime import datetime, timedelta
 from functools import cached_property
 from typing import TypeVar
 
-from flowctl.planning import findings
 from flowctl.broker.base import Depth
 from flowctl.errors import BrokerUnavailable, InvalidInput, NotFound
 from flowctl.graph.bottleneck import Limit, PlugRate, ProcessorLoad, limiting
@@ -26,7 +25,7 @@ from flowctl.model.networks.flow import Plug, Processor, Socket, Topology, Track
 from flowctl.model.networks.limits import RateScope
 from flowctl.model.networks.naming import nearest
 from flowctl.model.states import CallStatus, Desired
-from flowctl.planning import rates
+from flowctl.planning import findings, rates
 from flowctl.planning.desired_concurrency import target_concurrency
 from flowctl.recipe.syntax import expression
 from flowctl.services.control import Control

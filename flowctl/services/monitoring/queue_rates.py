@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from flowctl.model.cluster.findings import Finding, Severity
-from flowctl.planning import findings
 from flowctl.graph.live import PlugLive
+from flowctl.model.cluster.findings import Finding
 from flowctl.model.networks.flow import Topology
 from flowctl.model.networks.naming import with_queue
 from flowctl.model.summaries import QueueRates, QueueRow, Trend
+from flowctl.planning import findings
 from flowctl.services.control import Control
 from flowctl.services.monitoring import blocked_messages, flow_graphs
 from flowctl.services.networks import networks

@@ -10,7 +10,7 @@ from flowctl.model.networks.flow import Processor
 from flowctl.model.states import CallStatus
 from flowctl.services.cluster import locks
 from flowctl.services.control import Control
-from flowctl.services.monitoring import checks
+from flowctl.services.monitoring import blocked_messages, checks
 from flowctl.text.formatting import harmless
 
 
@@ -38,7 +38,7 @@ def read(control: Control, network: str = "") -> Status:
     """Return the summary of a network, or of all."""
     seen = checks.observe(control, network)
     found, rows = checks.run(seen), seen.queues
-    dead = sum(row.held for row in rows or () if checks.has_dead_letters(row))
+    dead = sum(row.held for row in rows or () if blocked_messages.has_dead_letters(row))
     failed = CallFilter(network=seen.network, status=(CallStatus.FAILED,))
     return Status(
         leader=seen.leader,
@@ -48,7 +48,7 @@ def read(control: Control, network: str = "") -> Status:
         ready=None if rows is None else sum(row.held for row in rows) - dead,
         delayed=None if rows is None else sum(row.delayed or 0 for row in rows),
         dead=None if rows is None else dead,
-        failed=control.store.traffic.call_count(failed),
+        failed=control.store.traffic.calls.count(failed),
         # They may contain errors of users' code.
         problems=tuple(harmless(finding.sentence) for finding in found if finding.is_problem),
         notes=tuple(harmless(finding.sentence) for finding in found if not finding.is_problem),

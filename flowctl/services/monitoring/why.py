@@ -146,6 +146,6 @@ def _earlier_failures(control: Control, processor: Processor) -> Iterator[Findin
     failed = CallFilter(
         network=processor.network, processor=processor.name, status=(CallStatus.FAILED,), limit=1
     )
-    newest, total = control.store.traffic.calls(failed)
+    newest, total = control.store.traffic.calls.page(failed)
     if newest:
         yield findings.failed_calls(newest[0], total)

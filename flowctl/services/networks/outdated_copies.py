@@ -6,10 +6,10 @@ from msgspec.structs import replace
 
 from flowctl.errors import Refused
 from flowctl.model.cluster.access import Right
+from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.journal import FOLLOW, Entry
 from flowctl.recipe.changes.diff import Changes
 from flowctl.services import change_log
-from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.services.control import Control
 
 

@@ -45,7 +45,7 @@ def test_no_worker_is_raised_once_with_patience_and_cleared_when_it_is_gone(
     clock.pass_(31)
     assert alarms.run(clock.now()) == 0
     (found,) = alerts.listed(control)
-    assert found.sentence == "shop/parse has had no executor for 30s"
+    assert found.sentence == "shop/parse is ready, concurrency 0 of 2"
     declare(parse={"cpus": 0})
     assert alarms.run(clock.now()) == 1
     assert alerts.listed(control) == []

@@ -15,4 +15,4 @@ def test_dead_letters_are_noted_with_the_next_command(control: Control) -> None:
     assert not any("dead letter" in note for note in status.read(control).notes)
     control.broker.publish([stores.outgoing("a" * 32, dead)])
     (note,) = (note for note in status.read(control).notes if "dead letter" in note)
-    assert note == "1 dead letter: flowctl errors lists the failed calls"
+    assert note == f"1 dead letter in {dead}; flowctl errors lists the failed calls"

@@ -8,7 +8,7 @@ import pytest
 
 from flowctl.model.cluster.fleet import Resources
 from flowctl.model.states import AgentStatus, WorkerStatus
-from flowctl.services.cluster import obstacles
+from flowctl.planning import findings
 from flowctl.services.control import Control
 from flowctl.services.maintenance import doctor
 from flowctl.services.monitoring import overview, status
@@ -17,9 +17,13 @@ from tests import fleets, stores
 
 def test_workers_without_a_server_are_named_while_their_agent_runs() -> None:
     workers = [fleets.worker(name, status=WorkerStatus.UNREACHABLE, reason="why") for name in "ab"]
-    found = obstacles.on_hosts([fleets.agent()], [*workers, fleets.worker("c")])
-    assert found == [("h1", "2 workers on agent h1 cannot work: why")]
-    assert not obstacles.on_hosts([fleets.agent(status=AgentStatus.LOST)], workers)
+    workers.append(fleets.worker("c"))
+    agent = fleets.agent()
+    (found,) = findings.of_agent(agent, workers, agent.heartbeat_at, has_scheduler=True)
+    assert (found.name, found.text) == ("h1", "2 workers on agent h1 cannot work: why")
+    lost = fleets.agent(status=AgentStatus.LOST)
+    (found,) = findings.of_agent(lost, workers, lost.heartbeat_at, has_scheduler=True)
+    assert found.text.startswith("agent h1 is lost")
 
 
 def test_a_full_disk_is_a_problem_and_a_wrong_clock_a_note(control: Control) -> None:
@@ -28,9 +32,13 @@ def test_a_full_disk_is_a_problem_and_a_wrong_clock_a_note(control: Control) -> 
     stores.beat(control.store, "h1", resources=resources)
     found = status.read(control)
     assert found.problems == ("the disk of agent h1 is full",)
-    assert found.notes == ("the clock of agent h1 is 1h behind the database's",)
-    assert [finding.what for finding in overview.read(control).findings] == list(found.problems)
-    assert found.notes[0] in [finding.said for finding in doctor.examine(control)]
+    (note,) = found.notes
+    assert note.startswith("the clock of agent h1 is 1h behind the database's; run a time service")
+    assert [finding.sentence for finding in overview.read(control).findings] == [
+        *found.problems,
+        note,
+    ]
+    assert note in [finding.sentence for finding in doctor.examine(control)]
 
 
 def test_a_full_disk_of_sqlite_is_a_problem(
@@ -38,4 +46,6 @@ def test_a_full_disk_of_sqlite_is_a_problem(
 ) -> None:
     usage = shutil.disk_usage("/")._replace(free=0)
     monkeypatch.setattr(shutil, "disk_usage", lambda _path: usage)
-    assert status.read(control).problems[0].endswith("state.db: the disk is full")
+    assert (
+        status.read(control).problems[0].partition("; ")[0].endswith("state.db: the disk is full")
+    )

@@ -28,13 +28,13 @@ def home(tmp_path: Path) -> Iterator[Home]:
 
 def test_a_newer_version_is_announced_until_the_update(home: Home) -> None:
     control = home.control
-    notice = "shop/mine was made from parser@1, version 2 exists: flowctl library update shop/mine"
+    notice = "shop/mine was made from parser@1, version 2 exists; flowctl library update shop/mine"
     assert status.read(control).notes == ()
     processors.scale(control, "shop/parse", "5")
     library.add(control, "parser", ["parse"])
     assert status.read(control).notes == (notice,)
-    (finding,) = (item for item in overview.read(control).findings if item.what == notice)
-    assert (finding.kind, finding.name, finding.network, finding.bad) == (
+    (finding,) = (item for item in overview.read(control).findings if item.sentence == notice)
+    assert (finding.kind, finding.name, finding.network, finding.is_failure) == (
         "processor", "mine", "shop", False,
     )  # fmt: skip
 

@@ -95,18 +95,14 @@ def test_what_holds_messages_up_is_named(control: Control, act: Act, why: str) -
     assert why in reason(control)
     table = kinds.page(control, "queue", Selection())
     assert [why in item["reason"] for item in table.items if item["name"] == QUEUE] == [True]
-    numbers = queue_rates.measured(control)
     (level,) = [
-        queue_rate
-        for queue_rate in queue_rates.listed(control, "", numbers)
-        if queue_rate.name == QUEUE
+        queue_rate for queue_rate in queue_rates.listed(control) if queue_rate.name == QUEUE
     ]
     assert why in level.reason
     seen = status.read(control)
     assert any(why in note or "no consumer" in note for note in (*seen.notes, *seen.problems))
-    # What is on its way to what a person asked for is told of the processor itself.
-    told = overview.read(control).findings
-    assert any(why in each.what or (each.kind, each.name) == ("processor", "p") for each in told)
+    shown = {finding.sentence for finding in overview.read(control).findings}
+    assert shown == {*seen.notes, *seen.problems}
 
 
 def test_an_empty_queue_has_no_reason(control: Control) -> None:

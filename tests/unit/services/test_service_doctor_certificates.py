@@ -24,7 +24,7 @@ def test_the_grade_depends_on_the_time_left(
     monkeypatch.setattr(certificates, "in_use", lambda _settings: [found])
     (finding,) = [item for item in doctor.examine(control) if item.check == "certificates"]
     assert finding.grade == grade
-    assert finding.said == f"the certificate of the broker {said} {at:%Y-%m-%d}"
+    assert finding.text == f"the certificate of the broker {said} {at:%Y-%m-%d}"
     assert bool(finding.remedy) is (grade != "ok")
 
 

@@ -12,7 +12,7 @@ from tests import stores
 def test_an_agent_that_may_not_use_podman(control: Control) -> None:
     def found() -> list[tuple[str, str, str]]:
         findings = [item for item in doctor.examine(control) if item.check == "containers"]
-        return [(item.grade, item.said, item.remedy) for item in findings]
+        return [(item.grade, item.text, item.remedy) for item in findings]
 
     reason = "the systemd unit of agent h1 does not allow podman"
     remedy = "run there as root: flowctl service install podman"

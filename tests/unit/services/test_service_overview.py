@@ -7,7 +7,8 @@ import sqlite3
 from flowctl.broker.connect import embedded_path, open_broker
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.states import AgentStatus, Desired
-from flowctl.services.cluster import fleet, obstacles
+from flowctl.planning import findings
+from flowctl.services.cluster import fleet
 from flowctl.services.control import Control, LazyBroker
 from flowctl.services.monitoring import status
 from tests import stores
@@ -27,11 +28,13 @@ def test_a_drained_agent_is_no_missing_agent(control: Control) -> None:
     stores.beat(control.store, "h1")
     stores.beat(control.store, "h2", status=AgentStatus.LOST)
     fleet.request_agent(control, "h1", Desired.PAUSED)
-    (reason,) = obstacles.daemons(fleet.leader(control), fleet.agents(control))
-    assert reason.what == "all running agents are drained: no new workers are placed"
+    (reason,) = findings.missing_daemons(fleet.leader(control), fleet.agents(control))
+    assert reason.text == "all running agents are drained: no new workers are placed"
     assert reason.remedy == "flowctl agent resume h1"
     fleet.request_agent(control, "h1", Desired.STOPPED)
-    assert obstacles.daemons(fleet.leader(control), fleet.agents(control)) == [obstacles.NO_AGENT]
+    assert findings.missing_daemons(fleet.leader(control), fleet.agents(control)) == [
+        findings.NO_AGENT
+    ]
 
 
 def test_a_locked_broker_is_a_problem_and_its_numbers_are_known(control: Control) -> None:
@@ -57,4 +60,4 @@ def test_a_closed_gate_is_noted_before_anything_waits(control: Control) -> None:
     gate = stores.processor("valve", "in", type=ProcessorType.GATE)
     stores.apply(control.store, stores.shop(processors=(gate,), plugs=()))
     control.store.flows.set_gate("shop", "valve", closed=True)
-    assert status.read(control).notes == ("gate valve is closed: flowctl gate open valve",)
+    assert status.read(control).notes == ("gate valve is closed; flowctl gate open valve",)

@@ -26,11 +26,11 @@ def waiting(control: Control) -> Control:
 
 def remedies(control: Control) -> dict[str, str]:
     look(control)
-    return {each.what: each.remedy for each in why(control, "shop/p")[1]}
+    return {each.text: each.remedy for each in why(control, "shop/p")[1]}
 
 
 def test_more_cpus_are_advised_where_all_is_well(waiting: Control) -> None:
-    assert remedies(waiting) == {f"1 message waiting in {QUEUE}": "flowctl scale p=+1"}
+    assert remedies(waiting) == {f"1 message waiting in {QUEUE}: no consumer": "flowctl scale p=+1"}
 
 
 def test_more_cpus_do_not_help_against_a_rate_limit(waiting: Control) -> None:

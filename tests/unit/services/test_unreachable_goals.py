@@ -106,7 +106,7 @@ def test_pinned_to_an_absent_agent(control: Control) -> None:
     stores.beat(control.store, "h2")
     assert outcome(control) == "waits"
     control.store.fleet.mark_agents(["h2"], AgentStatus.LOST, term=1)
-    assert outcome(control).endswith("; agent h2 is lost")
+    assert "; agent h2 is lost: no heartbeat" in outcome(control)
 
 
 def test_a_worker_without_its_broker(control: Control) -> None:

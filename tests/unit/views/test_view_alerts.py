@@ -66,10 +66,9 @@ def test_what_is_no_rule_is_told_with_its_line(text: str, said: str) -> None:
 def test_every_rule_of_the_house_is_told_in_words() -> None:
     rules = {rule.metric: rule for rule in DEFAULTS}
     said = {
-        ("dead", 1): "1 dead letter in shop/a",
+        ("ready", 1): "1 message waiting in shop/a: above 10k for 1m",
         ("full_in", 200): "shop/a will be full in 3m20s",
-        ("running", 0): "shop/a has had no executor for 30s",
-        ("failures", 333): "333 calls of shop/a failed in a minute: above 10",
+        ("running", 0): "executors of shop/a: 0, below 1 for 30s",
         ("cpu", 99.6): "shop/a uses 100% of its CPU: above 95% for 5m",
         ("late", 90): "the schedule of shop/a is 1m30s late",
     }
