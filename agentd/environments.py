@@ -38,7 +38,6 @@ from agentd.provisioning.codefiles import package_digest
 from agentd.provisioning.git_urls import passwords
 from agentd.provisioning.mirrors import NO_REDIRECTS, git_settings
 from agentd.provisioning.sources import Code, fetch_code, locate_packages
-from agentd.system.files import write_atomically
 from flowctl import decoding
 from flowctl.clock import Clock, SystemClock
 from flowctl.config.settings import Settings, load
@@ -46,6 +45,7 @@ from flowctl.errors import BuildFailed
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import ProcessorSpec, SourceKind
 from flowctl.recipe.syntax import requirements
+from flowctl.system.files import write_atomically
 
 INSTALL_SECONDS = 1200.0
 _DIGEST = re.compile("[0-9a-f]{24}")

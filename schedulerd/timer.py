@@ -16,10 +16,14 @@ from apscheduler.executors.pool import ThreadPoolExecutor
 from apscheduler.schedulers.background import BackgroundScheduler
 from apscheduler.triggers.base import BaseTrigger
 
+from flowctl.clock import SystemClock
+
 log = logging.getLogger(__name__)
 
 RETRY_DELAY = 1.0
 """Seconds until a failed function is called again."""
+CLOCK_CHECK_INTERVAL = 1.0
+"""Seconds until a clock that was set back is noticed."""
 
 
 class WakeableThread(threading.Thread):
@@ -64,13 +68,14 @@ class Timer:
         quiet = logging.getLogger("schedulerd.timer.jobs")
         # APScheduler warns when a call is skipped because the previous one still runs: that is normal here.
         quiet.setLevel(logging.ERROR)
-        self._scheduler = _Scheduler(
+        self._scheduler = BackgroundScheduler(
             logger=quiet,
             timezone=UTC,
             executors={name: ThreadPoolExecutor(1) for name in threads},
             job_defaults={"coalesce": True, "max_instances": 1, "misfire_grace_time": None},
         )
         self._wakeable: list[WakeableThread] = []
+        self._clock_check = WakeableThread(self._check_clock, "clock")
 
     def every(self, seconds: float, act: Callable[[], object], *, thread: str) -> None:
         """Call `act` periodically in that thread; late calls are merged into one."""
@@ -84,14 +89,26 @@ class Timer:
     def start(self) -> None:
         """Start all threads."""
         self._scheduler.start()
+        self._clock_check.start()
         for alarm in self._wakeable:
             alarm.start()
 
     def stop(self) -> None:
         """Stop all calls and wait for running ones."""
+        self._clock_check.stop()
         self._scheduler.shutdown(wait=True)
         for alarm in self._wakeable:
             alarm.stop()
+
+    def _check_clock(self) -> float:
+        """Reschedule jobs if the clock was set back, instead of waiting for the old times."""
+        # The times first: a job that runs meanwhile must not seem to be ahead of the clock.
+        due = [(job, job.next_run_time) for job in self._scheduler.get_jobs()]
+        now = SystemClock().now()
+        for job, moment in due:
+            if (moment - now).total_seconds() > job.trigger.seconds:
+                job.reschedule(job.trigger)
+        return CLOCK_CHECK_INTERVAL
 
 
 class _IntervalTrigger(BaseTrigger):  # type: ignore[misc]
@@ -113,15 +130,3 @@ class _IntervalTrigger(BaseTrigger):  # type: ignore[misc]
         return max(
             datetime.fromtimestamp(count * self.seconds, UTC), now + timedelta(milliseconds=1)
         )
-
-
-class _Scheduler(BackgroundScheduler):  # type: ignore[misc]
-    """Reschedules all jobs if the clock was set back, instead of waiting for the old times."""
-
-    def _process_jobs(self) -> float | None:
-        wait: float | None = super()._process_jobs()
-        jobs = self.get_jobs()
-        if wait and jobs and wait > min(job.trigger.seconds for job in jobs):
-            for job in jobs:
-                job.reschedule(job.trigger)
-        return wait

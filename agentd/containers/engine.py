@@ -14,6 +14,7 @@ from pathlib import Path
 from agentd.provisioning.builds import BuildLog, run, tool_environment
 from flowctl.errors import BuildFailed
 from flowctl.model.networks.container import Container
+from flowctl.system import procfs
 
 NAMES = ("podman", "docker")
 PREFIXES = ("CONTAINER_", "CONTAINERS_", "DOCKER_", "XDG_")
@@ -61,9 +62,7 @@ def _is_forbidden(engine: str) -> bool:
 @cache
 def _no_new_privileges() -> bool:
     """Return whether `no_new_privs` is set for this process; it cannot be unset."""
-    with suppress(OSError):
-        return "\nNoNewPrivs:\t1\n" in Path("/proc/self/status").read_text()
-    return False
+    return procfs.own_status("NoNewPrivs") == "1"
 
 
 def engine_name(engine: str) -> str:

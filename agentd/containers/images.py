@@ -28,11 +28,12 @@ from agentd.containers.engine import (
     run_for_build,
 )
 from agentd.provisioning.builds import BuildLog, build_lock, run
-from agentd.system.files import write_atomically
 from flowctl import decoding
 from flowctl.clock import Clock
 from flowctl.errors import BuildFailed
 from flowctl.model.networks.container import REGISTRY, Container, Pull, full_name
+from flowctl.system import procfs
+from flowctl.system.files import write_atomically
 
 FOLDER = "images"
 """The folder of the records in the cache."""
@@ -263,7 +264,7 @@ def _check(engine: str, found: _Found, container: Container, log: BuildLog, pyth
         mounts={interpreter.PLACE: python} if python else {},
         options=interpreter.without_preload(found.preload) if python else (),
     )
-    if python and not any(Path("/proc/sys/fs/binfmt_misc").glob("qemu-*")):
+    if python and not procfs.has_emulators():
         _check_platform(found, container, log)  # Python is that of this host, and starts anyway
     try:
         what = "starting Python in a container"

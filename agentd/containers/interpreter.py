@@ -19,6 +19,7 @@ from agentd.execution.launch import PROGRAM
 from agentd.execution.os_user import share_tree
 from agentd.provisioning.builds import BuildLog, build_once, run
 from flowctl.clock import Clock
+from flowctl.system import processes
 
 FOLDER = "pythons"
 """The folder of the copies in the cache."""
@@ -63,7 +64,7 @@ def prepare(cache: Path, log: BuildLog, clock: Clock) -> str:
     Raises:
         BuildFailed: the Python of this agent cannot be copied.
     """
-    program = Path(str(Path("/proc/self/exe").readlink()).removesuffix(" (deleted)"))
+    program = Path(processes.own_program())
     loader = _loader(log)
     files = [
         (str(file), file.stat().st_size, file.stat().st_mtime_ns) for file in (program, loader)
@@ -95,12 +96,12 @@ def _copy(program: Path, loader: Path, folder: Path, log: BuildLog) -> None:
 
 def _loader(log: BuildLog) -> Path:
     """Return the dynamic loader of this process."""
-    mapped = Path("/proc/self/maps").read_text()
-    found = re.search(r"(/\S*/ld[^/\s]*\.so[.\d]*)(?: \(deleted\))?$", mapped, re.MULTILINE)
+    mapped = map(Path, processes.own_mapped_files())
+    found = next((file for file in mapped if re.fullmatch(r"ld\S*\.so[.\d]*", file.name)), None)
     if found is None:
         remedy = "run agentd with a Python that is linked dynamically"
         raise log.fail("the Python of the agent has no dynamic loader", remedy=remedy)
-    return Path(found[1])
+    return found
 
 
 def _copy_libraries(loader: Path, file: Path, folder: Path) -> bool:

@@ -24,6 +24,7 @@ from agentd.containers.waiting import StartFailed, WaitingContainer, ready
 from agentd.execution.frames import Kind, pack
 from agentd.execution.launch import PROGRAM, START, TOKEN_VARIABLE, open_connections
 from agentd.system import linux
+from flowctl.system import procfs
 
 log = logging.getLogger(__name__)
 
@@ -164,7 +165,7 @@ class ContainedExecutor:
         with self._lock:
             self._control = connection
             self._first_process = linux.pidfd_open(first) if first else -1
-            self.pid = next(iter(linux.children(first)), 0)
+            self.pid = next(iter(procfs.children(first)), 0)
         if self._is_ended:
             self.end()
 

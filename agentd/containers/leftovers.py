@@ -20,6 +20,7 @@ from agentd.containers.engine import (
     find_engine,
 )
 from agentd.containers.images import FOLDER
+from flowctl.system import procfs
 
 _log = logging.getLogger(__name__)
 _SECONDS = 60.0
@@ -55,7 +56,7 @@ def _remove(engine: str, owner: Path, living: Callable[[], Collection[str]]) -> 
             container
             for container, worker, place in (line.split(" ", 2) for line in listed.splitlines())
             if (place == str(owner) and worker not in known)
-            or (place == BUILD and not Path("/proc", worker).exists())
+            or (place == BUILD and not procfs.exists(worker))
         ]
         if stale:
             _run(engine, "rm", "--force", *stale)

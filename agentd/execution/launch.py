@@ -12,13 +12,15 @@ import signal
 import socket
 import subprocess
 import tempfile
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Container, Mapping
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from threading import Event
 from typing import NamedTuple
 
 from agentd.execution.os_user import OsUser
+from flowctl.system import procfs
+from flowctl.system.backoff import Backoff
+from flowctl.system.polling import poll
 
 PROGRAM = Path(__file__).resolve().parent.parent / "runtime" / "executor.py"
 START = (
@@ -161,14 +163,13 @@ def clean_environment(environ: Mapping[str, str]) -> dict[str, str]:
 
 def kill_group(pid: int, token: str) -> bool:
     """Kill an executor with its descendants; return whether none is left."""
-    death = Event()
-    for number in range(ROUNDS):
+    # The kernel needs a moment to end the processes.
+    for _ in poll(Backoff(0.0005, 0.016), attempts=ROUNDS):
         members = find_group(pid, token)
         if not members:
             return True
         for member in members:
             _kill(member)
-        death.wait(number / 1000)  # never set: the kernel needs a moment to end the processes
     return not find_group(pid, token)
 
 
@@ -183,7 +184,7 @@ def reap_orphans(executors: Container[int]) -> None:
 
 def find_group(pid: int, token: str) -> set[int]:
     """Return the living processes of the executor's session, its descendants and token bearers."""
-    table = {entry.pid: entry for entry in _processes()}
+    table = {entry.pid: entry for entry in procfs.process_table()}
     marked = {number for number in table if is_marked(number, token)}
     leader = table.get(pid)
     if leader is not None and pid not in marked and leader.parent != os.getpid():
@@ -194,35 +195,9 @@ def find_group(pid: int, token: str) -> set[int]:
     return members - {os.getpid()}
 
 
-class _Entry(NamedTuple):
-    pid: int
-    parent: int
-    group: int
-    session: int
-
-
-def _processes() -> Iterable[_Entry]:
-    """Read the process table, without zombies."""
-    for pid in map(int, filter(str.isdecimal, os.listdir("/proc"))):  # noqa: PTH208 - see `_read`
-        if text := _read(pid, "stat"):
-            state, parent, group, session = text.rpartition(b")")[2].split(maxsplit=4)[:4]
-            if state not in b"ZX":
-                yield _Entry(pid, int(parent), int(group), int(session))
-
-
-def _read(pid: int, name: str) -> bytes:
-    """Return a file of a process, or nothing; `pathlib` would double the time of a scan."""
-    try:
-        with open(f"/proc/{pid}/{name}", "rb", buffering=0) as file:  # noqa: PTH123
-            return file.readall()
-    except OSError:
-        return b""
-
-
 def is_marked(pid: int, token: str) -> bool:
     """Return whether a process descends from this executor, or from one of this worker."""
-    environment = _read(pid, "environ")
-    return bool(token) and f"\0{TOKEN_VARIABLE}={token}".encode() in b"\0" + environment
+    return bool(token) and f"\0{TOKEN_VARIABLE}={token}".encode() in procfs.environment(pid)
 
 
 def _kill(pid: int) -> None:

@@ -19,6 +19,7 @@ from functools import cache
 from pathlib import Path
 
 from flowctl.errors import Denied
+from flowctl.system import procfs
 from flowctl.text.formatting import first_of
 
 _CAPABILITIES = {
@@ -94,8 +95,7 @@ def find_user(name: str, allowed: Sequence[str]) -> OsUser | None:
 
 def _missing_capabilities() -> list[str]:
     """Return the necessary capabilities that this process lacks."""
-    lines = Path("/proc/self/status").read_text().splitlines()
-    effective = next(int(line.split()[1], 16) for line in lines if line.startswith("CapEff:"))
+    effective = int(procfs.own_status("CapEff") or "0", 16)
     return [name for name, number in _CAPABILITIES.items() if not effective >> number & 1]
 
 

@@ -20,8 +20,9 @@ from urllib.parse import quote
 import msgspec
 
 from agentd.execution.launch import is_marked
-from agentd.system.files import write_atomically
 from flowctl import decoding
+from flowctl.system.files import write_atomically
+from flowctl.system.processes import command_lines
 
 _OFFERED, _LOCK = "gpus.json", "lock"
 
@@ -155,13 +156,7 @@ def release_others(folder: Path, workers: Collection[str]) -> None:
 
 def _is_alive(token: str) -> bool:
     """Return whether a worker with this token, or a process that its executors started, is left."""
-    for folder in Path("/proc").glob("[0-9]*"):
-        with suppress(OSError):
-            if token.encode() in (folder / "cmdline").read_bytes().split(b"\0"):
-                return True
-            if is_marked(int(folder.name), token):
-                return True
-    return False
+    return any(token in words or is_marked(pid, token) for pid, words in command_lines())
 
 
 def _in_use(folder: Path) -> Iterator[tuple[Path, GpuUse]]:

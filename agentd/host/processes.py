@@ -19,9 +19,11 @@ from msgspec import Struct
 from agentd.execution.launch import ROUNDS, is_marked
 from agentd.system import linux
 from flowctl.clock import boot_id as boot_id
+from flowctl.system import procfs
+from flowctl.system.processes import arguments, command_lines
 
 _TEMPORARY = frozenset({"/tmp", "/var/tmp"})
-_ADJUSTMENT = "300"
+_ADJUSTMENT = 300
 """Under memory pressure the kernel kills workers before their agent, which restarts them."""
 
 
@@ -36,22 +38,14 @@ class Identity(Struct, frozen=True):
 
 def identify(pid: int) -> Identity | None:
     """Return the identity of the process with this pid; None if it has ended."""
-    try:
-        # The name in parentheses may hold anything, also spaces and parentheses.
-        fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    except OSError:
-        return None
-    return None if fields[0] in "ZX" else Identity(boot_id(), pid, int(fields[19]))
+    stat = procfs.stat(pid)
+    return Identity(boot_id(), pid, stat.started) if stat else None
 
 
 def has_token(pid: int, token: str) -> bool | None:
     """Return whether the process has this token among its arguments; None if that is unknown."""
-    try:
-        words = _split(pid, "cmdline")
-    except OSError:
-        return None
-    # A process has no arguments for a moment after its start.
-    return token.encode() in words if any(words) else None
+    words = arguments(pid)
+    return token in words if words else None
 
 
 def kill_family(token: str) -> int:
@@ -73,14 +67,10 @@ def has_lost_tmp(token: str) -> bool:
     systemd removes the one of a unit with PrivateTmp= when the unit stops, but workers keep running.
     """
     for pid in psutil.pids():
-        if is_marked(pid, token):
-            with contextlib.suppress(OSError):
-                mounts = Path(f"/proc/{pid}/mountinfo").read_text().splitlines()
-                # The fourth field is the folder that is mounted, the fifth where.
-                places = [line.split(" ", 5)[3:5] for line in mounts]
-                return any(
-                    root.endswith("//deleted") and place in _TEMPORARY for root, place in places
-                )
+        if is_marked(pid, token) and (mounts := list(procfs.mounts(procfs.folder_of(pid)))):
+            return any(
+                mount.root.endswith("//deleted") and mount.place in _TEMPORARY for mount in mounts
+            )
     return False
 
 
@@ -97,16 +87,9 @@ def _kill_if(pid: int, token: str) -> None:
 
 def scan(folder: Path) -> Iterator[tuple[int, Path]]:
     """Yield pid and assignment file of all processes whose last argument is a file in `folder`."""
-    for pid in psutil.pids():
-        with contextlib.suppress(OSError):
-            words = [word for word in _split(pid, "cmdline") if word]
-            path = Path(os.fsdecode(words[-1])) if words else Path()
-            if path.parent == folder:
-                yield pid, path
-
-
-def _split(pid: int, name: str) -> list[bytes]:
-    return Path(f"/proc/{pid}/{name}").read_bytes().split(b"\0")
+    for pid, words in command_lines():
+        if words and (path := Path(words[-1])).parent == folder:
+            yield pid, path
 
 
 def spawn(command: Sequence[str], environment: Mapping[str, str], log: Path) -> int:
@@ -136,8 +119,7 @@ def spawn(command: Sequence[str], environment: Mapping[str, str], log: Path) -> 
 
 def prefer_for_killing(pid: int) -> None:
     """Have the kernel kill this process, and those that it forks, before the agent."""
-    with contextlib.suppress(OSError):
-        Path(f"/proc/{pid}/oom_score_adj").write_text(_ADJUSTMENT)
+    procfs.set_oom_adjustment(pid, _ADJUSTMENT)
 
 
 def open_pidfd(identity: Identity) -> int | None:

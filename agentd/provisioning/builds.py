@@ -19,9 +19,9 @@ from pathlib import Path
 from threading import Event, Timer
 
 from agentd.provisioning.build_errors import reason_in
-from agentd.system.files import sync_folder
 from flowctl.clock import Clock
 from flowctl.errors import BuildFailed
+from flowctl.system.files import sync_folder
 from flowctl.system.polling import poll
 
 WAIT_SECONDS = 1800.0

@@ -43,13 +43,13 @@ from agentd.machine.inputs import (
 from agentd.supervisor.preloaded_process import PreloadedProcess, SpareWorker, SpareWorkers
 from agentd.supervisor.worker_registry import RegistryEntry, WorkerRegistry
 from agentd.system import linux
-from agentd.system.files import write_atomically
 from agentd.worker.call.status_file import read_status
 from agentd.worker.shutdown import CUT_SIGNAL
 from flowctl.config.settings import Settings
 from flowctl.errors import Misconfigured
 from flowctl.failpoints import reach
 from flowctl.process import wakeup
+from flowctl.system.files import write_atomically
 
 _log = logging.getLogger(__name__)
 _ROOT = Path(__file__).resolve().parents[2]

@@ -8,8 +8,6 @@ from __future__ import annotations
 
 import ctypes
 import os
-from contextlib import suppress
-from pathlib import Path
 
 P_PIDFD = 3
 """The kind of ID with which `os.waitid` takes a pidfd."""
@@ -17,15 +15,6 @@ _PIDFD_SEND_SIGNAL, _PIDFD_OPEN = 424, 434
 """Numbers of system calls; the C library has functions for them only from glibc 2.36 on."""
 _MFD_CLOEXEC = 1
 _LIBC = ctypes.CDLL(None, use_errno=True)
-
-
-def children(pid: int) -> list[int]:
-    """Return the child processes of a process."""
-    found: list[int] = []
-    with suppress(OSError):
-        for thread in Path(f"/proc/{pid}/task").iterdir():
-            found += map(int, (thread / "children").read_bytes().split())
-    return found
 
 
 def pidfd_open(pid: int) -> int:

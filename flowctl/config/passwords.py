@@ -12,13 +12,14 @@ import json
 import os
 import re
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import quote, unquote
 
 from flowctl.errors import Misconfigured
 from flowctl.regex import lazy_compile
+from flowctl.system.files import open_atomically
 
 Candidates = Callable[[], Sequence[str]]
 """Returns the passwords to try for a new connection, in order; none means that of the URL."""
@@ -177,19 +178,12 @@ def _changing(file: Path) -> Iterator[dict[str, _Entry]]:
 
 def _write(name: str, folder: int, entries: dict[str, _Entry]) -> None:
     """Replace the file durably, readable only by the owner of its folder."""
-    aside, owner = f"{name}.new", os.fstat(folder)
+    owner = os.fstat(folder)
     document = {
         login: {"passwords": entry.passwords, "known": entry.known}
         for login, entry in entries.items()
     }
-    with suppress(FileNotFoundError):
-        os.unlink(aside, dir_fd=folder)
-    descriptor = os.open(aside, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=folder)
-    with os.fdopen(descriptor, "w") as stream:
+    with open_atomically(Path(name), dir_fd=folder) as stream:
         if os.geteuid() == 0:
-            os.fchown(descriptor, owner.st_uid, owner.st_gid)
-        json.dump(document, stream, indent=2)
-        stream.flush()
-        os.fsync(descriptor)
-    os.replace(aside, name, src_dir_fd=folder, dst_dir_fd=folder)
-    os.fsync(folder)
+            os.fchown(stream.fileno(), owner.st_uid, owner.st_gid)
+        stream.write(json.dumps(document, indent=2).encode())

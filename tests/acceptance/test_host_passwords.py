@@ -187,7 +187,7 @@ def test_nothing_changes_in_a_rehearsal_or_if_a_host_would_be_locked_out(site: S
     assert site.files() == before
 
     # A host that fails after the check.
-    obstacle = site.hosts.place("h2") / "home/data/passwords.json.new"
+    obstacle = site.hosts.place("h2") / "home/data/passwords.json"
     obstacle.mkdir()
     late = site.passwd()
     obstacle.rmdir()

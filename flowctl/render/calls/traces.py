@@ -3,45 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 
 from flowctl.model.calls.calls import Call
+from flowctl.render.basics.rails import ASCII, WIDE, Branch, walk
 from flowctl.render.basics.table import Document, builtin
 from flowctl.render.calls.call_tables import LAST, began, failure_text, summed
 from flowctl.text.formatting import duration, one_line, plural, printable
 
 
-@dataclass(frozen=True, slots=True)
-class Branch:
-    """One call in the tree of its run."""
-
-    depth: int
-    last: bool
-    call: Call
-    rails: tuple[bool, ...]
-    """For each level above: whether its line continues below this one."""
-
-
-def branches(values: Sequence[Call]) -> list[Branch]:
+def branches(values: Sequence[Call]) -> list[Branch[Call]]:
     """Return the calls of a run in the order of their tree, each parent before its outputs."""
     known = {call.id for call in values}
     below: dict[str, list[Call]] = {}
     for call in sorted(values, key=lambda call: began(call) or LAST):
         below.setdefault(call.parent if call.parent in known else "", []).append(call)
-    found: list[Branch] = []
-    stack = [
-        Branch(0, index == 0, call, ()) for index, call in enumerate(reversed(below.get("", [])))
-    ]
-    while stack:
-        branch = stack.pop()
-        found.append(branch)
-        rails = (*branch.rails, not branch.last) if branch.depth else ()
-        stack += [
-            Branch(branch.depth + 1, index == 0, call, rails)
-            for index, call in enumerate(reversed(below.get(branch.call.id, [])))
-        ]
-    return found
+    return list(walk(below.get("", []), lambda call: below.get(call.id, [])))
 
 
 def trace_text(
@@ -54,14 +31,12 @@ def trace_text(
     repeats: dict[str, list[Call]] = {}
     for call in again:
         repeats.setdefault(call.replays, []).append(call)
-    bar, tee, corner = ("|  ", "|- ", "`- ") if ascii_only else ("│  ", "├─ ", "└─ ")
+    style = ASCII if ascii_only else WIDE
     sent, is_linked = send_times(values), len({call.network for call in values}) > 1
     lines = []
     for branch in branches(values):
-        rails = "".join(bar if rail else "   " for rail in branch.rails)
-        knee = "" if not branch.depth else corner if branch.last else tee
-        network = f"{branch.call.network}/" if is_linked else ""
-        lines.append(f"{rails}{knee}{network}{_trace_line(branch.call, sent, repeats)}")
+        network = f"{branch.item.network}/" if is_linked else ""
+        lines.append(f"{branch.rails(style)}{network}{_trace_line(branch.item, sent, repeats)}")
     row = summed(values)
     took = f", {duration(row.seconds)}" if row.seconds is not None else ""
     failed = f", {row.failed:,} failed" if row.failed else ""

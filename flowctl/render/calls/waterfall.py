@@ -14,9 +14,10 @@ from typing import Any
 from flowctl.model.calls.calls import Call
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.render.basics.listing import elide
+from flowctl.render.basics.rails import NARROW
 from flowctl.render.basics.table import Field, Table, build
 from flowctl.render.calls.call_tables import began, call_end, failure_text
-from flowctl.render.calls.traces import Branch, branches, send_times
+from flowctl.render.calls.traces import branches, send_times
 from flowctl.text.formatting import NOTHING, duration
 
 MOST = 2_000
@@ -81,13 +82,13 @@ class Scale:
 def waterfall(calls: Sequence[Call], width: int, now: datetime) -> Table:
     """Return the calls of a run as a table of at most `width` cells."""
     tree = branches(calls)[:MOST]
-    labels = [_label(branch) for branch in tree]
+    labels = [f"{branch.rails(NARROW)}{branch.item.socket}" for branch in tree]
     longest = max((len(label) for label in labels), default=0)
     room = min(longest, max(16, width * 2 // 5))
     scale = _scale(calls, max(8, width - _FIXED - room), now)
     sent = send_times(calls)
     falls = [
-        _fall(branch.call, elide(label, room), scale, sent.get(branch.call.id))
+        _fall(branch.item, elide(label, room), scale, sent.get(branch.item.id))
         for branch, label in zip(tree, labels, strict=True)
     ]
     return build("calls", _fields(scale), falls, now, name=lambda fall: str(fall.call.id))
@@ -120,12 +121,6 @@ def _scale(calls: Sequence[Call], cells: int, now: datetime) -> Scale:
     begin = min(begins, default=now)
     end = max([*ends, now] if runs else ends, default=now)
     return Scale(begin, max(begin, end), cells)
-
-
-def _label(branch: Branch) -> str:
-    rails = "".join("│ " if rail else "  " for rail in branch.rails)
-    knee = "" if not branch.depth else "└ " if branch.last else "├ "
-    return f"{rails}{knee}{branch.call.socket}"
 
 
 def _fall(call: Call, label: str, scale: Scale, sent_at: datetime | None) -> WaterfallRow:

@@ -14,6 +14,7 @@ from flowctl.model.summaries import TreeItem
 from flowctl.model.synonyms import with_current
 from flowctl.render.basics.filters import EVERYTHING, Filter
 from flowctl.render.basics.listing import Board, Row, SortOrder, arrange
+from flowctl.render.basics.rails import walk
 from flowctl.render.basics.table import Column, Document, Table, builtin
 from flowctl.render.basics.tones import Tone, tone_in
 from flowctl.text.formatting import NOTHING, count, one_line, printable, size
@@ -90,24 +91,15 @@ _NUMBERS = tuple(column.key for column in COLUMNS if column.right)
 def table(twigs: Iterable[TreeItem], levels: int = 0) -> Table:
     """Return trees as a table with tree lines; `levels` limits their depth."""
     rows, items, names = [], [], []
-    for twig, rails, level in _railed(twigs, "", 1, levels):
+    for branch in walk(list(twigs), lambda twig: twig.twigs):
+        twig, level = branch.item, branch.depth + 1
+        if levels and level > levels:
+            continue
         name, *rest = _cells(twig)
-        rows.append((f"{rails}{name}", *rest))
+        rows.append((f"{branch.rails()}{name}", *rest))
         items.append(_document(twig, level))
         names.append(f"{twig.kind}/{_address(twig)}")
     return Table("objects", COLUMNS, tuple(rows), tuple(items), tuple(names))
-
-
-def _railed(
-    twigs: Iterable[TreeItem], rails: str, level: int, levels: int
-) -> Iterator[tuple[TreeItem, str, int]]:
-    twigs = list(twigs)
-    for twig in twigs:
-        last, root = twig is twigs[-1], level == 1
-        yield twig, "" if root else rails + ("└─ " if last else "├─ "), level
-        if not levels or level < levels:
-            below = rails if root else rails + ("   " if last else "│  ")
-            yield from _railed(twig.twigs, below, level + 1, levels)
 
 
 def _document(twig: TreeItem, level: int) -> Document:

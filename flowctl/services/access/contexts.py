@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import json
 import os
-import tempfile
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -18,6 +17,7 @@ from flowctl.config import toml_source
 from flowctl.config.contexts import DEFAULT, Context, check, contexts_in
 from flowctl.config.settings import Settings, known_contexts, redact
 from flowctl.errors import Conflict, InvalidInput, Misconfigured, NotFound
+from flowctl.system.files import write_atomically
 from flowctl.text import texts
 
 if TYPE_CHECKING:
@@ -207,9 +207,6 @@ def _rewrite(config: Path, change: Callable[[TOMLDocument], None]) -> None:
         config.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         file = tomlkit.parse(texts.read(config) if config.exists() else "")
         change(file)
-        descriptor, name = tempfile.mkstemp(dir=config.parent, prefix=f".{config.name}.")
-        with os.fdopen(descriptor, "w", encoding="utf-8") as stream:
-            stream.write(tomlkit.dumps(file))
-        Path(name).replace(config)
+        write_atomically(config, tomlkit.dumps(file).encode(), is_durable=False)
     except OSError as error:
         raise Misconfigured(f"cannot write {config}: {error.strerror}") from error

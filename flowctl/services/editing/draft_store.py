@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-import os
 import re
-import tempfile
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -15,6 +13,7 @@ from flowctl import decoding
 from flowctl.config.settings import Settings
 from flowctl.errors import Conflict, Misconfigured
 from flowctl.recipe.editing.draft import Draft
+from flowctl.system.files import write_atomically
 
 _ENDING = ".json"
 _LOGIN = re.compile(r"(?<=://)[^/\s@]*@")
@@ -98,10 +97,7 @@ class DraftStore:
         file, content = self._file(draft.network), msgspec.json.encode(draft)
         try:
             file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-            descriptor, name = tempfile.mkstemp(dir=file.parent, prefix=f".{file.name}.")
-            with os.fdopen(descriptor, "wb") as stream:
-                stream.write(content)
-            Path(name).replace(file)
+            write_atomically(file, content, is_durable=False)
         except OSError as error:
             raise Misconfigured(
                 f"cannot save the draft in {file}: {error.strerror}",

@@ -10,6 +10,7 @@ from msgspec import Struct
 from flowctl import decoding
 from flowctl.config.settings import Settings
 from flowctl.errors import InvalidInput
+from flowctl.system.files import write_atomically
 
 FILE = "hosts.json"
 
@@ -79,10 +80,7 @@ def note(settings: Settings, hosts: Iterable[Address], *, gone: Iterable[str] = 
     kept |= {host.name: host for host in hosts}
     every[settings.context] = [kept[name] for name in sorted(kept.keys() - set(gone))]
     settings.paths.make()
-    file = settings.paths.data / FILE
-    aside = file.with_suffix(".new")
-    aside.write_bytes(msgspec.json.encode(every))
-    aside.replace(file)
+    write_atomically(settings.paths.data / FILE, msgspec.json.encode(every), is_durable=False)
 
 
 def _read(settings: Settings) -> dict[str, list[Address]]:

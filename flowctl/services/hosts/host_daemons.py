@@ -11,7 +11,6 @@ import shutil
 import signal
 import socket
 import sys
-from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
@@ -29,6 +28,8 @@ from flowctl.planning.host_install import HostConfig
 from flowctl.services import waiting
 from flowctl.services.hosts import host_logins, local_daemons, systemd_units
 from flowctl.services.hosts.host_logins import HostFiles, PasswordAnswer, PasswordRequest
+from flowctl.system.files import write_atomically
+from flowctl.system.processes import command_lines
 
 KEPT = tuple(Path(f"/var/{place}/flowctl") for place in ("lib", "cache", "log"))
 """The directories that the daemons write to under systemd."""
@@ -174,7 +175,7 @@ def _install_keys(sent: Path, place: Path) -> bool:
     known = target.read_text().split() if target.exists() else []
     keys = dict.fromkeys([*known, *sent.read_text().split()])
     target.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    _write_private(target, "".join(f"{key}\n" for key in keys))
+    write_atomically(target, "".join(f"{key}\n" for key in keys).encode())
     sent.unlink()
     return len(keys) > len(known)
 
@@ -215,7 +216,7 @@ def _order(place: Path) -> HostConfig | None:
 def _start_units(order: HostConfig, *, changed: bool, scheduled: bool) -> bool:
     STORE.mkdir(mode=0o700, parents=True, exist_ok=True)
     for name, url in (("state", order.state), ("broker", order.broker)):
-        _write_private(STORE / f"flowctl.{name}", url)
+        write_atomically(STORE / f"flowctl.{name}", url.encode())
     programs = systemd_units.PROGRAMS if order.scheduler else ("agentd",)
     ran = [unit.name for unit in systemd_units.status() if unit.active == "active"]
     for program in programs:
@@ -225,14 +226,6 @@ def _start_units(order: HostConfig, *, changed: bool, scheduled: bool) -> bool:
     if scheduled and not order.scheduler:
         systemd_units.uninstall(["schedulerd"])
     return changed or systemd_units.unit_name("agentd") not in ran
-
-
-def _write_private(path: Path, text: str) -> None:
-    aside = path.with_suffix(f"{path.suffix}.new")
-    aside.unlink(missing_ok=True)
-    with os.fdopen(os.open(aside, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as file:
-        file.write(text)
-    aside.replace(path)
 
 
 def _start_processes(order: HostConfig, place: Path, clock: Clock, *, changed: bool) -> bool:
@@ -269,7 +262,7 @@ def _point(link: Path, release: Path) -> None:
 
 def _prune(place: Path, kept: set[Path]) -> None:
     """Remove old releases, except those to keep and those that a worker still runs from."""
-    used = {word for _, words in _processes() for word in words}
+    used = {word for _, words in command_lines() for word in words}
     old = [
         path for path in place.iterdir() if host_install.is_release(path.name) and path not in kept
     ]
@@ -292,12 +285,6 @@ def _workers(place: Path) -> dict[int, str]:
     own = (os.getpid(), os.getppid())
     return {
         pid: words[0]
-        for pid, words in _processes()
+        for pid, words in command_lines()
         if "agentd.worker" in words and words[0].startswith(f"{place}/") and pid not in own
     }
-
-
-def _processes() -> Iterator[tuple[int, list[str]]]:
-    for file in Path("/proc").glob("[0-9]*/cmdline"):
-        with suppress(OSError):  # it ended just now
-            yield int(file.parent.name), file.read_bytes().decode(errors="replace").split("\0")

@@ -10,22 +10,11 @@ import os
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
-from typing import NamedTuple
 
-_PROC = Path("/proc/self")
-
-
-class _Mount(NamedTuple):
-    """A mounted hierarchy of control groups."""
-
-    root: str
-    """The group that is mounted."""
-    place: Path
-    controllers: frozenset[str]
-    """Empty for version 2, which has all controllers in one hierarchy."""
+from flowctl.system import procfs
 
 
-def usable_cpus(proc: Path = _PROC) -> int:
+def usable_cpus(proc: Path = procfs.SELF) -> int:
     """Return the number of CPUs that this process may use, rounded up."""
     quotas = [_quota(_words(group / "cpu.max")) for group in _groups(proc, "")]
     for group in _groups(proc, "cpu"):
@@ -34,7 +23,7 @@ def usable_cpus(proc: Path = _PROC) -> int:
     return max(1, math.ceil(min([len(os.sched_getaffinity(0)), *quotas])))
 
 
-def memory_limit(proc: Path = _PROC) -> int | None:
+def memory_limit(proc: Path = procfs.SELF) -> int | None:
     """Return the bytes that the control groups of this process may use; None without a limit."""
     files = [
         *(group / "memory.max" for group in _groups(proc, "")),
@@ -63,37 +52,20 @@ def _groups(proc: Path, controller: str) -> Iterator[Path]:
 
     An empty `controller` means version 2.
     """
-    for line in _lines(proc / "cgroup"):
-        _number, controllers, own = line.split(":", 2)
-        if controller not in controllers.split(","):
-            continue
-        for mount in _mounts(proc):
-            if controller in (mount.controllers or {""}):
-                yield from _path(mount, own)
+    if (own := procfs.control_groups(proc).get(controller)) is None:
+        return
+    for mount in procfs.mounts(proc):
+        is_version_1 = mount.kind == "cgroup" and controller in mount.options
+        if is_version_1 if controller else mount.kind == "cgroup2":
+            yield from _path(mount, own)
 
 
-def _path(mount: _Mount, own: str) -> Iterator[Path]:
-    inner = PurePosixPath(own)
+def _path(mount: procfs.Mount, own: str) -> Iterator[Path]:
+    inner, top = PurePosixPath(own), Path(mount.place)
     # A container often mounts its own group only, while its path is that on the host.
     is_inside = inner.is_relative_to(mount.root) and ".." not in inner.parts
-    folder = mount.place / inner.relative_to(mount.root) if is_inside else mount.place
+    folder = top / inner.relative_to(mount.root) if is_inside else top
     yield folder
-    while folder != mount.place:
+    while folder != top:
         folder = folder.parent
         yield folder
-
-
-def _mounts(proc: Path) -> Iterator[_Mount]:
-    for line in _lines(proc / "mountinfo"):
-        fields, _, source = line.partition(" - ")
-        kind, _device, options = [*source.split(" "), "", "", ""][:3]
-        if kind in ("cgroup", "cgroup2"):
-            _id, _parent, _number, root, place = fields.split(" ")[:5]
-            controllers = frozenset(options.split(",")) if kind == "cgroup" else frozenset[str]()
-            yield _Mount(root, Path(place), controllers)
-
-
-def _lines(file: Path) -> list[str]:
-    with suppress(OSError):
-        return file.read_text().splitlines()
-    return []

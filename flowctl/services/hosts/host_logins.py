@@ -22,6 +22,7 @@ from flowctl.config import passwords
 from flowctl.config.credentials import SERVERS, read_secret
 from flowctl.errors import Refused
 from flowctl.planning.host_install import ORDER, HostConfig
+from flowctl.system.files import open_atomically
 from flowctl.text.formatting import plural
 
 
@@ -107,15 +108,11 @@ def log_in(url: str) -> None:
 def rewrite(file: Path, text: str) -> None:
     """Replace the content of a file in one step; it keeps its owner and its mode."""
     file = file.resolve()
-    before, aside = file.stat(), file.with_name(f"{file.name}.new")
-    aside.unlink(missing_ok=True)
-    with os.fdopen(os.open(aside, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as stream:
+    before = file.stat()
+    with open_atomically(file) as stream:
         os.fchown(stream.fileno(), before.st_uid, before.st_gid)
         os.fchmod(stream.fileno(), before.st_mode & 0o777)
-        stream.write(text)
-        stream.flush()
-        os.fsync(stream.fileno())
-    aside.replace(file)
+        stream.write(text.encode())
 
 
 def _credential_files(files: HostFiles) -> Iterator[Path]:

@@ -30,6 +30,8 @@ from flowctl.services import waiting
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
 from flowctl.services.hosts.host_limits import usable_cpus
+from flowctl.system import procfs
+from flowctl.system.files import write_atomically
 
 LEAST_CPUS = 8
 GRACE = 45.0
@@ -98,26 +100,8 @@ def is_alive(member: Member) -> bool:
 
 def start_of(pid: int) -> str:
     """Return the start time of a process; empty if it does not exist."""
-    fields = _stat(pid)
-    if not fields:
-        return "" if Path("/proc/self/stat").exists() else _start_by_ps(pid)
-    return "" if fields[0] == "Z" else fields[19]
-
-
-def _stat(pid: int) -> list[str]:
-    """Return the fields of `/proc/PID/stat`; none if the process has ended."""
-    try:
-        text = Path(f"/proc/{pid}/stat").read_text()
-    except OSError:
-        return []
-    return text.rpartition(")")[2].split()
-
-
-def _start_by_ps(pid: int) -> str:
-    found = subprocess.run(
-        ["ps", "-o", "lstart=", "-p", str(pid)], capture_output=True, text=True, check=False
-    )
-    return found.stdout.strip()
+    stat = procfs.stat(pid)
+    return str(stat.started) if stat else ""
 
 
 def start(settings: Settings, order: StartRequest, *, detached: bool) -> list[Member]:
@@ -256,10 +240,7 @@ def _end_with_parent() -> None:
 
 
 def _record(paths: Paths, members: Sequence[Member]) -> None:
-    file = record_file(paths)
-    aside = file.with_suffix(".new")
-    aside.write_bytes(msgspec.json.encode(members))
-    aside.replace(file)
+    write_atomically(record_file(paths), msgspec.json.encode(members), is_durable=False)
 
 
 def await_ready(control: Control, members: Sequence[Member], *, timeout: float = 90.0) -> str:

@@ -5,10 +5,9 @@ from __future__ import annotations
 import difflib
 import io
 import os
-import shutil
-import tempfile
 from dataclasses import dataclass
 from pathlib import Path
+from stat import S_IMODE
 
 from flowctl.config.paths import expand
 from flowctl.errors import Conflict, InvalidInput, NotText, Refused
@@ -19,6 +18,7 @@ from flowctl.recipe.editing.draft import Draft
 from flowctl.recipe.editing.rewrite import rewritten
 from flowctl.services.hosts.host_limits import usable_cpus
 from flowctl.services.networks import recipes
+from flowctl.system.files import open_atomically
 from flowctl.text import texts
 
 DIFFS = (".diff", ".patch")
@@ -104,15 +104,9 @@ def changed(draft: Draft, place: str) -> Change:
 def _replace(file: Path, text: str) -> None:
     """Replace the text of a file, completely or not at all; its encoding and permissions stay."""
     content = charsets.encode(text, file.read_bytes())
-    descriptor, name = tempfile.mkstemp(dir=file.parent, prefix=f".{file.name}.")
-    try:
-        with os.fdopen(descriptor, "wb") as stream:
-            stream.write(content)
-        shutil.copymode(file, name)
-        Path(name).replace(file)
-    except OSError:
-        Path(name).unlink(missing_ok=True)
-        raise
+    with open_atomically(file, is_durable=False) as stream:
+        os.fchmod(stream.fileno(), S_IMODE(file.stat().st_mode))
+        stream.write(content)
 
 
 def _text_of(file: Path) -> str:

@@ -1,3 +1,5 @@
+import inspect
+import re
 import threading
 from datetime import datetime, timedelta, tzinfo
 from queue import SimpleQueue
@@ -5,6 +7,8 @@ from queue import SimpleQueue
 import pytest
 from apscheduler.events import EVENT_JOB_MAX_INSTANCES
 from apscheduler.schedulers import base
+from apscheduler.schedulers.background import BackgroundScheduler
+from apscheduler.triggers.base import BaseTrigger
 
 from schedulerd.timer import Timer
 from tests.cluster import until
@@ -34,8 +38,8 @@ def test_acts_run_in_their_threads_again_and_again_until_stopped():
 def test_what_is_due_together_is_due_at_the_same_moment() -> None:
     timer = Timer(("a",))
     for seconds in (0.5, 1.0, 2.0, 5.0, 60.0):
-        timer.every(seconds, print, thread="a")
-    timer._scheduler.start(paused=True)
+        timer.every(seconds, lambda: None, thread="a")
+    timer.start()
     due = [job.next_run_time.timestamp() for job in timer._scheduler.get_jobs()]
     timer.stop()
     assert len(due) == 5
@@ -54,6 +58,7 @@ def test_a_calendar_that_is_set_stops_nothing(
             return datetime.now(tz) + cls.shift
 
     monkeypatch.setattr(base, "datetime", Calendar)
+    monkeypatch.setattr("flowctl.clock.datetime", Calendar)
     timer = Timer(("a",))
     calls: SimpleQueue[None] = SimpleQueue()
     timer.every(0.05, lambda: calls.put(None), thread="a")
@@ -113,3 +118,9 @@ def test_an_alarm_that_is_rung_while_it_calls_calls_once_more() -> None:
     until(lambda: calls.qsize() == 2, "another call")
     timer.stop()
     assert calls.qsize() == 2
+
+
+def test_no_private_part_of_apscheduler_is_used_or_overridden() -> None:
+    names = {*dir(BackgroundScheduler), *dir(BaseTrigger)}
+    private = {name for name in names if name.startswith("_") and not name.endswith("__")}
+    assert private & set(re.findall(r"\w+", inspect.getsource(inspect.getmodule(Timer)))) == set()

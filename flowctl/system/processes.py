@@ -1,0 +1,39 @@
+"""Programs and arguments of processes, from psutil; `procfs` reads what psutil cannot.
+
+psutil is imported at first use, so that workers and commands start without it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+
+def arguments(pid: int) -> list[str]:
+    """Return the non-empty arguments of a process; none if it has ended, is hidden, or has just started."""
+    import psutil
+
+    try:
+        return [word for word in psutil.Process(pid).cmdline() if word]
+    except (psutil.Error, OSError):
+        return []
+
+
+def command_lines() -> Iterator[tuple[int, list[str]]]:
+    """Yield the pid and the `arguments` of every process."""
+    import psutil
+
+    return ((pid, arguments(pid)) for pid in psutil.pids())
+
+
+def own_program() -> str:
+    """Return the path of the program of this process, even if the file was replaced since."""
+    import psutil
+
+    return psutil.Process().exe()
+
+
+def own_mapped_files() -> list[str]:
+    """Return the paths of the files that this process has mapped, even if they were replaced since."""
+    import psutil
+
+    return [region.path for region in psutil.Process().memory_maps()]
