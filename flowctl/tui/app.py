@@ -21,17 +21,16 @@ from flowctl.config.settings import Settings, load
 from flowctl.errors import Denied
 from flowctl.model.cluster.access import Role, Token
 from flowctl.services.control import Control, open_control
-from flowctl.tui.commands.navigation_actions import EVERYWHERE, LISTS, OBJECTS, TEXTS
-from flowctl.tui.commands.operations import CHANGES
-from flowctl.tui.core import user_config
-from flowctl.tui.core.actions import Action, Group, Registry
+from flowctl.tui.commands import user_config
+from flowctl.tui.commands.user_config import UserConfig
+from flowctl.tui.core.actions import Registry
 from flowctl.tui.core.background_reads import Opener, ThreadPool
 from flowctl.tui.core.input_history import InputHistory
 from flowctl.tui.core.keymap import Keymap
-from flowctl.tui.core.user_config import UserConfig
 from flowctl.tui.core.view import View
 from flowctl.tui.core.view_history import ViewPlace
 from flowctl.tui.main_screen import MainScreen
+from flowctl.tui.registry import registry
 from flowctl.tui.views import VIEWS
 from flowctl.tui.widgets.keyboard import attach
 from flowctl.tui.widgets.themes import THEMES, choose, is_plain
@@ -65,22 +64,6 @@ class CockpitOptions:
     """The token of this person, whose rights the cockpit has; None: the servers limit the account."""
     report: str = ""
     """What is shown instead of a cluster: an incident report."""
-
-
-def registry() -> Registry:
-    """Return the global actions and those of each view."""
-    made = Registry()
-    made.add(*EVERYWHERE, *LISTS, *OBJECTS, *TEXTS, *CHANGES)
-    for view in VIEWS:
-        if view.key:
-            made.add(
-                Action(
-                    f"view.{view.word}", (view.key,), view.words, Group.VIEWS,
-                    does=f"do_view:{view.word}",
-                )
-            )  # fmt: skip
-        made.add(*view.actions)
-    return made
 
 
 class Cockpit(App[None], inherit_bindings=False):

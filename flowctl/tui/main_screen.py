@@ -1,7 +1,7 @@
 """The main screen: bars, a view, the prompt and a panel.
 
 It knows neither kinds of objects nor keys: it looks up a key in the registry of actions and calls the
-action's method on the view, or else on one of its own parts.
+action's handler with the view or with one of its own parts.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from flowctl.model.local_run import Trial
 from flowctl.render.basics.lines import Line, Span, cut_off
 from flowctl.render.basics.tones import Tone
 from flowctl.services.editing.draft_store import DraftStore, folder_of
-from flowctl.tui.commands import bar_clicks, switch_context
+from flowctl.tui.commands import switch_context
 from flowctl.tui.commands.action_runner import ActionRunner
 from flowctl.tui.commands.alert_notifier import AlertNotifier
 from flowctl.tui.commands.command_line import CommandLine
@@ -83,14 +83,14 @@ class MainScreen(Screen[None], inherit_bindings=False):
         self.add_menu = AddMenu(self, *editors)
         self.trial_runner = TrialRunner(self, self.network_editor)
         self.message_sender = MessageSender(self, self.network_editor, self.action_runner)
-        self._parts = (
+        self.parts = (
             self.navigation, self.action_runner, self.command_line, self.split_view,
             self.object_editor, self.settings_editor, self.add_menu, self.network_editor,
             self.processor_editor, self.plugin_runner, self.trial_runner, self.message_sender,
             DraftCopies(self, self.network_editor), PlugMenu(self, self.network_editor),
             LibrarySaving(self, self.network_editor, self.action_runner),
         )  # fmt: skip
-        """Objects with methods that actions name."""
+        """The receivers of handlers, beside the view and the screen."""
         self.alert_notifier, self.typeahead = AlertNotifier(self), TypeAhead(self)
         self.stage, self.drafts = ScaleStaging(), self._drafts()
         self.trials: dict[str, Trial] = {}
@@ -281,20 +281,15 @@ class MainScreen(Screen[None], inherit_bindings=False):
 
     def run(self, action: Action) -> None:
         """Run an action on the selection."""
-        if action.effect is not None:
+        if (handler := action.handler) is None:
             self.action_runner.start(action)
-        else:
-            self._do(action.does)
+            return
+        receivers = (self.view, *self.parts, self)
+        handler.call(next(found for found in receivers if isinstance(found, handler.receiver)))
 
     def run_command(self, text: str) -> None:
         """Run a command line of the cockpit."""
         self.command_line.run(text)
-
-    def _do(self, does: str) -> None:
-        name, _, argument = does.partition(":")
-        owners = (self.view, *self._parts, self)
-        method: Callable[..., None] = next(getattr(o, name) for o in owners if hasattr(o, name))
-        method(*([_argument(argument)] if argument else []))
 
     def on_bar_clicked(self, event: Bar.Clicked) -> None:
         """Run the action of the clicked text, except while the prompt is open: its text would be lost."""
@@ -305,12 +300,26 @@ class MainScreen(Screen[None], inherit_bindings=False):
         if event.bar is self.split_view.title:
             self.split_view.open()
         elif event.bar is self.top:
-            if does := bar_clicks.way_at(spans, event.x):
-                self._do(does)
-        elif key := bar_clicks.key_at(spans, event.x):
+            self._click_top_bar(spans, event.x)
+        elif key := bars.key_at(spans, event.x):
             self.press(key_of(key))
         elif self.notices:
             self.navigation.do_messages()
+
+    def _click_top_bar(self, spans: Sequence[Span], x: int) -> None:
+        """Return to a parent view, or open the menu, the alerts or the choice of the network."""
+        number, _ = bars.span_at(spans, x)
+        span = spans[number]
+        if number < 0 or not span.text.strip():
+            return
+        if span.tone is Tone.HEAD:
+            self.navigation.out(sum(other.tone is Tone.HEAD for other in spans[number + 1 :]))
+        elif span.text == bars.NAME:
+            self.command_line.do_menu()
+        elif span.text.startswith("! ") and span.tone is Tone.BAD:
+            self.navigation.do_view("alerts")
+        elif span.tone in (Tone.NOTE, Tone.STRONG, Tone.CHIP):
+            self.command_line.do_context()
 
     # Prompt and panels
 
@@ -392,10 +401,3 @@ def name_of(event: events.Key) -> str:
     if character and character.isprintable() and character != " ":
         return character
     return event.key
-
-
-def _argument(text: str) -> Any:
-    try:
-        return float(text) if "." in text else int(text)
-    except ValueError:
-        return text

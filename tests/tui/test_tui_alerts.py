@@ -83,3 +83,16 @@ def test_what_is_no_object_is_described_by_its_alert(home: Home) -> None:
         await screen.until_says("sentence  file:///events has accepted no events")
 
     home.play(play)
+
+
+def test_top_bar_opens_alerts_and_ignores_clicks_on_blanks(home: Home) -> None:
+    home.control.store.alerts.change([alert(home)], [])
+
+    async def play(screen: Screen) -> None:
+        await screen.until_says("! 1 alert ")
+        await screen.pilot.click(offset=(screen.lines()[0].index("      ") + 3, 0))
+        assert (screen.main_screen.view.word, screen.main_screen.panel) == ("pulse", None)
+        await screen.pilot.click(offset=(screen.lines()[0].index("! 1 alert"), 0))
+        await screen.until(lambda: screen.main_screen.view.word == "alerts", "the alerts")
+
+    home.play(play)

@@ -6,27 +6,13 @@ import pytest
 
 from flowctl.render.basics.kinds import KINDS
 from flowctl.services.operations import Danger
-from flowctl.tui.app import registry
-from flowctl.tui.commands.action_runner import ActionRunner
-from flowctl.tui.commands.command_line import CommandLine
-from flowctl.tui.commands.editing import ObjectEditor
-from flowctl.tui.commands.navigation import Navigation
-from flowctl.tui.commands.split_view import SplitView
 from flowctl.tui.core import keymap
 from flowctl.tui.core.actions import Action, Group
 from flowctl.tui.core.targets import Target
-from flowctl.tui.editor.add_menu import AddMenu
-from flowctl.tui.editor.draft_copies import DraftCopies
-from flowctl.tui.editor.library_saving import LibrarySaving
-from flowctl.tui.editor.message_sender import MessageSender
-from flowctl.tui.editor.network_editor import NetworkEditor
-from flowctl.tui.editor.plug_menu import PlugMenu
-from flowctl.tui.editor.processor_editor import ProcessorEditor
-from flowctl.tui.editor.settings_editor import SettingsEditor
-from flowctl.tui.editor.trial_runner import TrialRunner
-from flowctl.tui.main_screen import MainScreen
+from flowctl.tui.registry import registry
 from flowctl.tui.views import VIEWS
 from flowctl.tui.views.graph import Graph
+from tests.screen import Home, Screen
 
 REGISTRY = registry()
 KINDS_AND_NONE = ["", *KINDS]
@@ -78,17 +64,26 @@ def test_plain_keys_are_enough(preset: str) -> None:
         assert plain or not bound, f"{action.id} needs {bound}"
 
 
-def test_what_changes_has_a_command_and_what_looks_has_a_method() -> None:
-    parts = [Navigation, ActionRunner, CommandLine, SplitView, ObjectEditor]
-    editors = [NetworkEditor, ProcessorEditor, SettingsEditor, AddMenu, TrialRunner, MessageSender]
-    owners = [*VIEWS, *parts, *editors, DraftCopies, LibrarySaving, PlugMenu, MainScreen]
+def test_action_has_either_a_handler_or_an_effect() -> None:
     for action in REGISTRY:
-        if action.effect is None:
-            name = action.does.partition(":")[0]
-            assert any(hasattr(owner, name) for owner in owners), f"{action.id}: {name}"
-        else:
+        assert (action.handler is None) != (action.effect is None), action.id
+        if action.effect is not None:
             assert action.danger is not Danger.NONE, action.id
             assert action.kinds, action.id
+
+
+def test_handler_has_its_receiver_in_every_view_where_it_is_active(home: Home) -> None:
+    async def play(screen: Screen) -> None:
+        parts = [type(part) for part in (screen.main_screen, *screen.main_screen.parts)]
+        for view in VIEWS:
+            scopes = {"global", view.word, *view.scopes, *(["draft"] if view is Graph else [])}
+            for action in REGISTRY:
+                if action.handler is not None and action.scope in scopes:
+                    receiver = action.handler.receiver
+                    found = [kind for kind in (view, *parts) if issubclass(kind, receiver)]
+                    assert len(found) == 1, f"{action.id} in {view.word}"
+
+    home.play(play)
 
 
 def test_a_command_has_an_argument_only_if_its_action_asks_for_one() -> None:

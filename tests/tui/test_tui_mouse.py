@@ -4,7 +4,7 @@ import pytest
 
 from flowctl.render.basics.lines import Span
 from flowctl.render.basics.tones import Tone
-from flowctl.tui.commands.bar_clicks import at, key_at, way_at
+from flowctl.tui.core.bars import key_at, span_at
 from tests import shopfloor
 from tests.screen import Home, Screen
 
@@ -99,14 +99,4 @@ def test_a_question_is_answered_by_its_words_alone(busy: Home) -> None:
 def test_a_hint_is_found_under_its_key_and_its_words() -> None:
     spans = [Span(" "), Span("+ -", Tone.HEAD), Span(" scale  ", Tone.DIM), Span("rest")]
     assert [key_at(spans, x) for x in (0, 1, 3, 6, 13, 40)] == ["", "+", "-", "+", "", ""]
-    assert at(spans, 40) == (-1, 0)
-
-
-def test_the_way_here_leads_out_and_the_rest_to_what_it_says() -> None:
-    spans = [
-        Span("processors", Tone.HEAD), Span(" > "), Span("parse", Tone.HEAD), Span(" "),
-        Span("! 1 alert", Tone.BAD), Span("shop", Tone.NOTE),
-    ]  # fmt: skip
-    assert [way_at(spans, x) for x in (0, 14, 18, 20, 29, 40)] == [
-        "out:1", "out:0", "", "do_view:alerts", "do_context", "",
-    ]  # fmt: skip
+    assert span_at(spans, 40) == (-1, 0)

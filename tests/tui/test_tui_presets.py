@@ -2,8 +2,9 @@
 
 import pytest
 
-from flowctl.tui.app import CockpitOptions, registry
+from flowctl.tui.app import CockpitOptions
 from flowctl.tui.core import keymap
+from flowctl.tui.registry import registry
 from tests import shopfloor
 from tests.screen import Home, Screen
 

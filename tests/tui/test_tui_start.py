@@ -5,8 +5,9 @@ from pathlib import Path
 import pytest
 
 from flowctl.errors import InvalidInput, Misconfigured
-from flowctl.tui.app import CockpitOptions, registry
+from flowctl.tui.app import CockpitOptions
 from flowctl.tui.core import keymap
+from flowctl.tui.registry import registry
 from flowctl.tui.widgets.themes import choose, is_plain
 from tests.command import Command
 from tests.screen import Home, Screen

@@ -37,9 +37,9 @@ from flowctl.services.cluster import processors
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import undo
 from flowctl.services.queues import queues, trash
-from flowctl.tui.app import registry
 from flowctl.tui.core.actions import Action
 from flowctl.tui.core.targets import Target
+from flowctl.tui.registry import registry
 from tests import screen, shopfloor, stores
 
 REGISTRY = registry()

@@ -7,8 +7,10 @@ import pytest
 
 from flowctl.errors import Misconfigured
 from flowctl.planning.alert_rules import DEFAULTS, rules_of
-from flowctl.tui.app import CockpitOptions, registry
-from flowctl.tui.core import user_config
+from flowctl.tui.app import CockpitOptions
+from flowctl.tui.commands import user_config
+from flowctl.tui.core.actions import Group
+from flowctl.tui.registry import registry
 from flowctl.tui.views import VIEWS
 from tests.screen import Home, Screen
 
@@ -207,7 +209,8 @@ def test_what_the_page_shows_can_be_written(tmp_path: Path) -> None:
     (tmp_path / "keymap.toml").write_text(keymap)
     (tmp_path / "plugins.toml").write_text(keys)
     found = user_config.load(registry(), tmp_path, "", VIEWS)
-    assert set(found.plugins) == {"ssh", "dead", "page"}
+    plugins = {action.id for action in found.registry if action.group is Group.PLUGINS}
+    assert plugins == {"plugin.ssh", "plugin.dead", "plugin.page"}
     assert found.layouts.of("ls.queues").columns
     named = {rule.name for rule in rules_of(rules)}
     assert "orders-wait" in named

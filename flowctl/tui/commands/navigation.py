@@ -29,6 +29,8 @@ INTO = {
     "run": "trace",
 }
 """The view that Enter opens, by kind; `describe` for any other."""
+LIMITED = frozenset({"network", "processor", "socket", "plug", "worker", "deployment"})
+"""Kinds of objects for which a bottleneck can be shown."""
 _KEPT = 4
 _SEARCHED = frozenset({"text", "picture"})
 """The scopes of views that are searched; others are filtered."""
@@ -235,11 +237,6 @@ class Navigation:
         self._screen.open_panel(
             TextSheet("Messages", shown, "$ equivalent shell command   / search", end=True)
         )
-
-    def do_refresh(self) -> None:
-        """Read the data again and repaint the screen."""
-        self._screen.view.read_again()
-        self._screen.refresh(layout=True)
 
     # Copying
 

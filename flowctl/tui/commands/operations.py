@@ -21,7 +21,8 @@ from flowctl.services.editing.copies import Copied
 from flowctl.services.networks.recipes import Plan
 from flowctl.services.queues.cancelled_runs import left_out
 from flowctl.text.formatting import plural
-from flowctl.tui.core.actions import Action, Effect, Group, change, command
+from flowctl.tui.commands.action_runner import ActionRunner
+from flowctl.tui.core.actions import Action, Effect, Group, change, command, on
 from flowctl.tui.core.targets import Target
 
 Report = Callable[[Control, Target, Any], str]
@@ -140,11 +141,11 @@ _PROCESSOR = frozenset({"processor"})
 CHANGES = (
     Action(
         "stage.more", ("+",), "raise the concurrency by 1; Enter applies", Group.CHANGE, "object",
-        _PROCESSOR, does="do_stage:1",
+        _PROCESSOR, handler=on(ActionRunner, lambda runner: runner.do_stage(1)),
     ),
     Action(
         "stage.less", ("-",), "lower the concurrency by 1; Enter applies", Group.CHANGE, "object",
-        _PROCESSOR, does="do_stage:-1",
+        _PROCESSOR, handler=on(ActionRunner, lambda runner: runner.do_stage(-1)),
     ),
     _change("processor.scale", "S", "scale: set the concurrency", _scaled, argument="concurrency (4, +2, -1)"),
     _change("processor.pause", "P", "pause: keep the workers, start no new calls", _reached, when=_requested("running")),

@@ -28,10 +28,9 @@ class PluginRunner:
     def __init__(self, screen: PartScreen) -> None:
         self._screen = screen
 
-    def do_plugin(self, name: str) -> None:
+    def do_plugin(self, plugin: Plugin) -> None:
         """Run a plugin for each object of the selection."""
         screen = self._screen
-        plugin = screen.cockpit.user_config.plugins[name]
         targets: list[Target | None] = list(screen.view.targets()) if plugin.about else [None]
         hidden = screen.view.hidden() if plugin.about else []
         try:
@@ -39,7 +38,7 @@ class PluginRunner:
                 raise InvalidInput(confirmation.nothing(hidden))
             lines = [plugin.line(target) for target in targets]
         except FlowError as error:
-            screen.show_message(f"{name}: {error.message}", Tone.WARN)
+            screen.show_message(f"{plugin.name}: {error.message}", Tone.WARN)
             return
         if why := self._refusal(plugin, targets):
             screen.show_message(why, Tone.WARN)

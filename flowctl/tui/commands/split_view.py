@@ -128,8 +128,8 @@ class SplitView(Widget, inherit_bindings=False):
         """Scroll by a part of the page."""
         if (view := self.view) is None:
             self.main_screen.show_message("there is nothing beside to scroll", Tone.WARN)
-        elif (move := getattr(view, "do_page", None)) is not None:
-            move(part)
+        else:
+            view.do_page(part)
 
     def open(self) -> None:
         """Open the second view as the main one."""

@@ -1,19 +1,22 @@
 """The registry of actions: keys, descriptions, scopes, and what each does.
 
-Keys, help, palette, hints and the command line all use this registry. `does` names a method of the view
-or of the main screen's parts, for actions that change nothing. An `Effect` describes a change: one call of
-a service per target, and the equivalent command.
+Keys, help, palette, hints and the command line all use this registry. An action has either a `Handler`,
+which calls a method of the view or of a part of the main screen, or an `Effect`, which describes a change:
+one call of a service per target, and the equivalent command.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
+from typing import Any, TypeVar
 
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.tui.core.targets import Target, line
+
+T = TypeVar("T")
 
 
 class Group(StrEnum):
@@ -51,6 +54,22 @@ class Effect:
 
 
 @dataclass(frozen=True)
+class Handler:
+    """A function, and the class of the view or screen part that it is called with. Create it with `on`."""
+
+    receiver: type
+    call: Callable[[Any], object]
+
+
+def on(receiver: type[T], call: Callable[[T], object]) -> Handler:
+    """Return a handler whose function is type-checked against its receiver.
+
+    Pass a lambda, not `View.do_enter`, which would skip the methods of subclasses.
+    """
+    return Handler(receiver, call)
+
+
+@dataclass(frozen=True)
 class Action:
     """An action of the cockpit."""
 
@@ -64,10 +83,12 @@ class Action:
     kinds: frozenset[str] = frozenset()
     """Kinds of objects it applies to; empty for all, or none."""
     danger: Danger = Danger.NONE
-    does: str = ""
+    handler: Handler | None = None
     effect: Effect | None = None
     when: Callable[[Target], bool] | None = None
     """Selects between two actions on one key by the state of the object."""
+    switches_view: bool = False
+    """Whether it opens another view without needing the data of the present one."""
 
     def applies(self, kind: str) -> bool:
         """Return whether it applies to a kind."""
@@ -110,7 +131,7 @@ class Registry:
             assert action.id not in self._actions, f"two actions are called {action.id}"
             self._actions[action.id] = action
 
-    def __iter__(self):  # type: ignore[no-untyped-def]
+    def __iter__(self) -> Iterator[Action]:
         """Iterate over all actions in the order they were added."""
         return iter(self._actions.values())
 

@@ -206,3 +206,27 @@ def _fitting(keys: Sequence[tuple[str, str]], width: int) -> list[tuple[str, str
         last = len(kept) - 1
         kept.pop(last - 1 if kept[last][1] == _HINTED["help"] else last)
     return kept
+
+
+def span_at(spans: Sequence[Span], x: int) -> tuple[int, int]:
+    """Return the index of the span in a cell and the offset within it; the index is -1 after the last one."""
+    for number, span in enumerate(spans):
+        if x < size(span.text):
+            return number, x
+        x -= size(span.text)
+    return -1, 0
+
+
+def key_at(spans: Sequence[Span], x: int) -> str:
+    """Return the key whose hint is shown in a cell; empty if there is none.
+
+    A hint is a key with the tone of a heading, followed by its description in a dim tone.
+    """
+    number, inside = span_at(spans, x)
+    if number > 0 and spans[number].tone is Tone.DIM:
+        number, inside = number - 1, 0
+    if number < 0 or spans[number].tone is not Tone.HEAD:
+        return ""
+    before = spans[number].text[: inside + 1]
+    keys = spans[number].text.split()
+    return keys[min(before.rstrip().count(" "), len(keys) - 1)]

@@ -57,6 +57,7 @@ class Plugin:
 
     name: str
     action: Action
+    """Its handler is added by `user_config`."""
     command: str = ""
     """A command of the cockpit, with the leading colon."""
     run: tuple[str, ...] = ()
@@ -190,7 +191,6 @@ def _action(source: Written, name: str, said: Mapping[str, Any], views: frozense
         scope=view or ("object" if kinds else "global"),
         kinds=frozenset(kind_of(kind) for kind in kinds),
         danger=Danger.MODERATE if said.get("dangerous") else Danger.NONE,
-        does=f"do_plugin:{name}",
     )  # fmt: skip
 
 

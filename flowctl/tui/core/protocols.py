@@ -20,7 +20,6 @@ from flowctl.tui.core.actions import Action, Registry
 from flowctl.tui.core.background_reads import ThreadPool
 from flowctl.tui.core.input_history import InputHistory
 from flowctl.tui.core.keymap import Keymap
-from flowctl.tui.core.plugins import Plugin
 from flowctl.tui.core.scale_staging import ScaleStaging
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewPlace
@@ -35,10 +34,6 @@ class UserSettings(Protocol):
     @property
     def layouts(self) -> Layouts:
         """Columns of listings."""
-
-    @property
-    def plugins(self) -> Mapping[str, Plugin]:
-        """Plugins by name."""
 
 
 class Application(Protocol):
@@ -131,6 +126,9 @@ class Navigator(Protocol):
     def move(self, cluster: str) -> None:
         """Connect to another cluster and show its overview."""
 
+    def do_view(self, word: str) -> None:
+        """Open a view by its name."""
+
     def do_open(self, word: str) -> None:
         """Open a view about the object under the cursor."""
 
@@ -167,6 +165,9 @@ class ChangeRunner(Protocol):
 
     def do_undo(self) -> None:
         """Undo the user's last change."""
+
+    def do_redo(self) -> None:
+        """Redo the user's last undone change."""
 
 
 class TypeAheadQueue(Protocol):

@@ -45,6 +45,9 @@ class SearchableView(View):
         self.body.wrap = not self.body.wrap
         self.body.lay_out()
 
+    def do_only_matches(self) -> None:
+        """Show only the lines that match, or all again."""
+
     def do_copy_text(self) -> None:
         """Copy the text."""
         text = self.body.text()

@@ -35,12 +35,11 @@ class TypeAhead:
             return False
         screen = self._screen
         action = screen.cockpit.keymap.find(key, screen.active(), screen.view.target())
-        does = action.does if action else ""
-        if self._waiting and does == "do_escape":
+        if self._waiting and action is screen.cockpit.registry["back"]:
             self.clear()
             screen.changed()
             return True
-        if does.startswith("do_view:"):
+        if action is not None and action.switches_view:
             self.clear()
             return False
         if _needs_no_data(action) and not self._waiting:

@@ -11,7 +11,7 @@ from textual.widget import Widget
 
 from flowctl.render.basics.lines import Span
 from flowctl.render.basics.tones import Tone
-from flowctl.tui.core.actions import Action
+from flowctl.tui.core.actions import Action, Group, Handler, on
 from flowctl.tui.core.background_reads import Link, PeriodicReader, Read, Reading, is_outage
 from flowctl.tui.core.protocols import ViewScreen
 from flowctl.tui.core.targets import Target
@@ -49,8 +49,6 @@ class View(Widget, inherit_bindings=False):
     """Whether it shows a single network: that of the object selected before."""
     is_past: ClassVar[bool] = False
     """Whether it shows a past moment: nothing can be changed meanwhile."""
-    actions: ClassVar[tuple[Action, ...]] = ()
-    """Its own actions, with its name as scope."""
 
     body: Scrollable
     """The widget that shows the data."""
@@ -70,6 +68,11 @@ class View(Widget, inherit_bindings=False):
         """Whether the first read has ended, successfully or not."""
         self._feed: PeriodicReader | None = None
         self._since: datetime | None = None
+
+    @staticmethod
+    def actions() -> tuple[Action, ...]:
+        """Return the actions that it adds to the registry: its own keys, and those that open it."""
+        return ()
 
     @property
     def active_scopes(self) -> frozenset[str]:
@@ -173,6 +176,23 @@ class View(Widget, inherit_bindings=False):
         """Open the object under the cursor."""
         self.main_screen.navigation.do_enter()
 
+    def do_open(self, word: str) -> None:
+        """Open a view about the object under the cursor."""
+        self.main_screen.navigation.do_open(word)
+
+    def do_undo(self) -> None:
+        """Undo the user's last change."""
+        self.main_screen.action_runner.do_undo()
+
+    def do_redo(self) -> None:
+        """Redo the user's last undone change."""
+        self.main_screen.action_runner.do_redo()
+
+    def do_refresh(self) -> None:
+        """Read the data again and repaint the screen."""
+        self.read_again()
+        self.screen.refresh(layout=True)
+
     def do_move(self, step: int) -> None:
         """Move the cursor, or scroll."""
         self.body.move(step)
@@ -245,3 +265,29 @@ class View(Widget, inherit_bindings=False):
         """Use the present options when the data is read next."""
         if self._feed:
             self._feed.read, self._feed.period = self.reader(), self.period or 3600.0
+
+
+def opens(word: str) -> Handler:
+    """Return the handler that opens a view about the object under the cursor."""
+    return on(View, lambda view: view.do_open(word))
+
+
+def switch(name: str, key: str, words: str, word: str, scope: str = "global") -> Action:
+    """Return the action that switches to the view `word`."""
+    handler = on(View, lambda view: view.main_screen.navigation.do_view(word))
+    return Action(name, (key,), words, Group.VIEWS, scope, handler=handler, switches_view=True)
+
+
+def moves(scope: str, group: Group, first: str, last: str) -> tuple[Action, ...]:
+    """Return the actions that move the cursor, or scroll."""
+    page_down = ("pagedown", "space", "ctrl+f") if scope == "text" else ("pagedown", "ctrl+f")
+    return (
+        Action(f"{scope}.down", ("j", "down"), "down", group, scope, handler=on(View, lambda view: view.do_move(1))),
+        Action(f"{scope}.up", ("k", "up"), "up", group, scope, handler=on(View, lambda view: view.do_move(-1))),
+        Action(f"{scope}.page-down", page_down, "a page down", group, scope, handler=on(View, lambda view: view.do_page(1))),
+        Action(f"{scope}.page-up", ("pageup",), "a page up", group, scope, handler=on(View, lambda view: view.do_page(-1))),
+        Action(f"{scope}.half-down", (")", "ctrl+d"), "half a page down", group, scope, handler=on(View, lambda view: view.do_page(0.5))),
+        Action(f"{scope}.half-up", ("(", "ctrl+u"), "half a page up", group, scope, handler=on(View, lambda view: view.do_page(-0.5))),
+        Action(f"{scope}.top", ("g", "home"), first, group, scope, handler=on(View, lambda view: view.do_edge(-1))),
+        Action(f"{scope}.bottom", ("G", "end"), last, group, scope, handler=on(View, lambda view: view.do_edge(1))),
+    )  # fmt: skip

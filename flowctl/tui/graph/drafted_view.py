@@ -131,7 +131,7 @@ class DraftedView(GraphView):
         if self.draft:
             self.main_screen.run(self.main_screen.cockpit.registry["draft.back"])
         else:
-            self.main_screen.action_runner.do_undo()
+            super().do_undo()
 
     def go_to(self, item: Item) -> None:
         """Put the cursor on an item; in another zoom on its processor, or on a socket of it."""

@@ -16,7 +16,7 @@ from flowctl.graph.layout import Orient
 from flowctl.model.networks.flow import Processor, Topology
 from flowctl.render.basics.tones import Tone
 from flowctl.services.monitoring.flow_graphs import Reading
-from flowctl.tui.core.actions import Action, Group
+from flowctl.tui.core.actions import Action, Group, on
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view import View
 from flowctl.tui.core.view_history import ViewPlace
@@ -58,27 +58,6 @@ class GraphSnapshot:
             "cpus": processor.spec.cpus, "running_cpus": processor.running_cpus, "status": str(processor.status),
             "requested_status": str(processor.requested_status), "failures": numbers.failures if numbers else 0,
         })  # fmt: skip
-
-
-WALKING = (
-    Action("move.right", ("right",), "follow the plug, or move right", Group.MOVE, "picture", does="do_walk:0"),
-    Action("move.down", ("j", "down"), "down", Group.MOVE, "picture", does="do_walk:1"),
-    Action("move.left", ("left",), "follow the plug back, or move left", Group.MOVE, "picture", does="do_walk:2"),
-    Action("move.up", ("k", "up"), "up", Group.MOVE, "picture", does="do_walk:3"),
-    Action("graph.next", ("n",), "next problem or match", Group.GRAPH, "picture", does="do_problem:1"),
-    Action("graph.last", ("N",), "previous problem or match", Group.GRAPH, "picture", does="do_problem:-1"),
-    Action("graph.out", ("{",), "zoom out: cards, boxes, map", Group.GRAPH, "picture", does="do_zoom:-1"),
-    Action("graph.in", ("}",), "zoom in: boxes, cards, sockets", Group.GRAPH, "picture", does="do_zoom:1"),
-    Action("graph.around", ("a",), "show only what is 1, 2 or 3 plugs away", Group.GRAPH, "picture", does="do_around"),
-    Action("graph.numbers", ("i",), "choose the numbers shown on the plugs", Group.GRAPH, "picture", does="do_numbers"),
-    Action("graph.turn", ("v",), "direction: left to right, top to bottom, automatic", Group.GRAPH, "picture", does="do_turn"),
-    Action("graph.first", ("g", "home"), "first processor", Group.MOVE, "picture", does="do_edge:-1"),
-    Action("graph.end", ("G", "end"), "last processor", Group.MOVE, "picture", does="do_edge:1"),
-    Action("graph.page-down", ("pagedown", "ctrl+f"), "a page down", Group.MOVE, "picture", does="do_page:1.0"),
-    Action("graph.page-up", ("pageup",), "a page up", Group.MOVE, "picture", does="do_page:-1.0"),
-    Action("graph.half-down", (")", "ctrl+d"), "half a page down", Group.MOVE, "picture", does="do_page:0.5"),
-    Action("graph.half-up", ("(", "ctrl+u"), "half a page up", Group.MOVE, "picture", does="do_page:-0.5"),
-)  # fmt: skip
 
 
 class GraphView(View):
@@ -316,3 +295,24 @@ def sketched(topology: Topology, wish: GraphRequest, before: RenderedGraph | Non
         return sketch(topology, wish, before)
     except NotFound:
         return sketch(topology, replace(wish, focus="", hops=1), before)
+
+
+WALKING = (
+    Action("move.right", ("right",), "follow the plug, or move right", Group.MOVE, "picture", handler=on(GraphView, lambda view: view.do_walk(0))),
+    Action("move.down", ("j", "down"), "down", Group.MOVE, "picture", handler=on(GraphView, lambda view: view.do_walk(1))),
+    Action("move.left", ("left",), "follow the plug back, or move left", Group.MOVE, "picture", handler=on(GraphView, lambda view: view.do_walk(2))),
+    Action("move.up", ("k", "up"), "up", Group.MOVE, "picture", handler=on(GraphView, lambda view: view.do_walk(3))),
+    Action("graph.next", ("n",), "next problem or match", Group.GRAPH, "picture", handler=on(GraphView, lambda view: view.do_problem(1))),
+    Action("graph.last", ("N",), "previous problem or match", Group.GRAPH, "picture", handler=on(GraphView, lambda view: view.do_problem(-1))),
+    Action("graph.out", ("{",), "zoom out: cards, boxes, map", Group.GRAPH, "picture", handler=on(GraphView, lambda view: view.do_zoom(-1))),
+    Action("graph.in", ("}",), "zoom in: boxes, cards, sockets", Group.GRAPH, "picture", handler=on(GraphView, lambda view: view.do_zoom(1))),
+    Action("graph.around", ("a",), "show only what is 1, 2 or 3 plugs away", Group.GRAPH, "picture", handler=on(GraphView, lambda view: view.do_around())),
+    Action("graph.numbers", ("i",), "choose the numbers shown on the plugs", Group.GRAPH, "picture", handler=on(GraphView, lambda view: view.do_numbers())),
+    Action("graph.turn", ("v",), "direction: left to right, top to bottom, automatic", Group.GRAPH, "picture", handler=on(GraphView, lambda view: view.do_turn())),
+    Action("graph.first", ("g", "home"), "first processor", Group.MOVE, "picture", handler=on(GraphView, lambda view: view.do_edge(-1))),
+    Action("graph.end", ("G", "end"), "last processor", Group.MOVE, "picture", handler=on(GraphView, lambda view: view.do_edge(1))),
+    Action("graph.page-down", ("pagedown", "ctrl+f"), "a page down", Group.MOVE, "picture", handler=on(GraphView, lambda view: view.do_page(1.0))),
+    Action("graph.page-up", ("pageup",), "a page up", Group.MOVE, "picture", handler=on(GraphView, lambda view: view.do_page(-1.0))),
+    Action("graph.half-down", (")", "ctrl+d"), "half a page down", Group.MOVE, "picture", handler=on(GraphView, lambda view: view.do_page(0.5))),
+    Action("graph.half-up", ("(", "ctrl+u"), "half a page up", Group.MOVE, "picture", handler=on(GraphView, lambda view: view.do_page(-0.5))),
+)  # fmt: skip

@@ -26,7 +26,7 @@ from flowctl.render.calls.callpage import call_lines
 from flowctl.services.calls import calls, queued, replays
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
-from flowctl.tui.core.actions import Action, Effect, Group, change, command
+from flowctl.tui.core.actions import Action, Effect, Group, change, command, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target, line
@@ -170,11 +170,15 @@ class Calls(ListView, Repeating):
     key = "9"
     kind = "call"
     takes = True
-    actions = (
-        *CHANGES,
-        Action("calls.edit", ("e",), "edit the input and run the call again", Group.LOOK, "calls",
-               _CALL, does="do_edit"),
-    )  # fmt: skip
+
+    @staticmethod
+    def actions() -> tuple[Action, ...]:
+        """Return its actions."""
+        return (
+            *CHANGES,
+            Action("calls.edit", ("e",), "edit the input and run the call again", Group.LOOK, "calls",
+                   _CALL, handler=on(Repeating, lambda view: view.do_edit())),
+        )  # fmt: skip
 
     _depth = DEPTHS[0]
 
@@ -274,10 +278,14 @@ class CallView(TextView, Repeating):
     words = "One call: timeline, input and result"
     scopes = frozenset({"text", "object"})
     needs = True
-    actions = (
-        Action("call.edit", ("e",), "edit the input and run the call again", Group.LOOK, "call",
-               _CALL, does="do_edit"),
-    )  # fmt: skip
+
+    @staticmethod
+    def actions() -> tuple[Action, ...]:
+        """Return its actions."""
+        return (
+            Action("call.edit", ("e",), "edit the input and run the call again", Group.LOOK, "call",
+                   _CALL, handler=on(Repeating, lambda view: view.do_edit())),
+        )  # fmt: skip
 
     def reader(self) -> Read:
         """Read all records of the call."""

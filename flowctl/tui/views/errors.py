@@ -12,7 +12,7 @@ from flowctl.services.operations import Danger
 from flowctl.services.queues import queues
 from flowctl.services.queues.cancelled_runs import left_out
 from flowctl.text.formatting import plural
-from flowctl.tui.core.actions import Effect, change
+from flowctl.tui.core.actions import Action, Effect, change
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target, line
@@ -83,7 +83,11 @@ class Failures(ListView):
     words = "Failed calls and dead letters by socket and exception"
     kind, shell = "failure", "errors"
     period = 2.0
-    actions = CHANGES
+
+    @staticmethod
+    def actions() -> tuple[Action, ...]:
+        """Return its actions."""
+        return CHANGES
 
     def reader(self) -> Read:
         """Sum the newest failures."""
@@ -112,4 +116,4 @@ class Failures(ListView):
         if word in ("describe", "yaml"):
             self.do_enter()
         else:
-            self.main_screen.navigation.do_open(word)
+            super().do_open(word)

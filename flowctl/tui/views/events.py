@@ -17,10 +17,11 @@ from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.monitoring import events
 from flowctl.services.networks import undo
-from flowctl.tui.core.actions import Action, Group
+from flowctl.tui.core.actions import Action, Group, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target, line
+from flowctl.tui.core.view import switch
 from flowctl.tui.core.view_history import ViewPlace
 
 _ROWS = 500
@@ -92,10 +93,14 @@ class Events(EventList):
     key = "8"
     kind = "event"
     takes = True
-    actions = (
-        Action("feed.follow", ("s",), "follow new entries, or pause", Group.LOOK, "events", _EVENT, does="do_follow"),
-        Action("feed.other", ("tab",), "show the change history", Group.VIEWS, "events", does="do_view:history"),
-    )  # fmt: skip
+
+    @staticmethod
+    def actions() -> tuple[Action, ...]:
+        """Return its actions."""
+        return (
+            Action("feed.follow", ("s",), "follow new entries, or pause", Group.LOOK, "events", _EVENT, handler=on(EventList, lambda view: view.do_follow())),
+            switch("feed.other", "tab", "show the change history", "history", scope="events"),
+        )  # fmt: skip
 
     def reader(self) -> Read:
         """Read the newest events, of one object or of all."""
@@ -140,11 +145,15 @@ class History(EventList):
     word, also = "history", ("journal", "changes")
     words = "Changes made by users, with command; undo and redo"
     kind, shell = "change", "history"
-    actions = (
-        Action("journal.follow", ("s",), "follow new entries, or pause", Group.LOOK, "history", _CHANGE, does="do_follow"),
-        Action("journal.other", ("tab",), "show the events", Group.VIEWS, "history", does="do_view:events"),
-        Action("journal.command", ("e",), "copy the command of the change", Group.LOOK, "history", _CHANGE, does="do_copy_entry"),
-    )  # fmt: skip
+
+    @staticmethod
+    def actions() -> tuple[Action, ...]:
+        """Return its actions."""
+        return (
+            Action("journal.follow", ("s",), "follow new entries, or pause", Group.LOOK, "history", _CHANGE, handler=on(EventList, lambda view: view.do_follow())),
+            switch("journal.other", "tab", "show the events", "events", scope="history"),
+            Action("journal.command", ("e",), "copy the command of the change", Group.LOOK, "history", _CHANGE, handler=on(History, lambda view: view.do_copy_entry())),
+        )  # fmt: skip
 
     def reader(self) -> Read:
         """Read the newest changes."""

@@ -16,12 +16,11 @@ from flowctl.services.control import Control
 from flowctl.services.monitoring.flow_graphs import Reading, measure
 from flowctl.services.networks import networks, recipe_files, recipes
 from flowctl.text.formatting import one_line, plural
-from flowctl.tui.core.actions import Action, Group
+from flowctl.tui.core.actions import Action, Group, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view_history import ViewPlace
 from flowctl.tui.graph import drafted_graph, trial_notes
-from flowctl.tui.graph.draft_actions import DRAFTING
 from flowctl.tui.graph.drafted_view import DraftedView, NetworkSnapshot
 from flowctl.tui.graph.graph_zoom import RenderedGraph, Zoom
 from flowctl.tui.graph.graphview import WALKING, GraphSnapshot, sketched
@@ -50,18 +49,21 @@ class Graph(DraftedView):
         ("+ ~ -", "added, changed, removed by the draft"),
         ("= ! > |", "trial: result, failure, running, printed"),
     )
-    actions = (
-        Action(
-            "graph.bottleneck", ("b",), "bottleneck: show what limits the flow", Group.GRAPH, "graph",
-            does="do_bottleneck",
-        ),
-        Action(
-            "graph.past", ("T",), "the network at a past time, with its numbers", Group.GRAPH, "graph",
-            does="do_past",
-        ),
-        *WALKING,
-        *DRAFTING,
-    )  # fmt: skip
+
+    @staticmethod
+    def actions() -> tuple[Action, ...]:
+        """Return its actions."""
+        return (
+            Action(
+                "graph.bottleneck", ("b",), "bottleneck: show what limits the flow", Group.GRAPH, "graph",
+                handler=on(Graph, lambda view: view.do_bottleneck()),
+            ),
+            Action(
+                "graph.past", ("T",), "the network at a past time, with its numbers", Group.GRAPH, "graph",
+                handler=on(Graph, lambda view: view.do_past()),
+            ),
+            *WALKING,
+        )  # fmt: skip
 
     # Reading
 

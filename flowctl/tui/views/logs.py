@@ -16,7 +16,8 @@ from flowctl.services.logs.log_tail import Piece
 from flowctl.services.logs.logs import Filter
 from flowctl.services.logs.remote_logs import MergedLogs
 from flowctl.text.formatting import count, duration, plural
-from flowctl.tui.core.actions import Action, Group
+from flowctl.tui.commands.navigation import Navigation
+from flowctl.tui.core.actions import Action, Group, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.targets import line as command_line
 from flowctl.tui.core.textview import SearchableView
@@ -34,10 +35,6 @@ _SHOWS = {Show.ALL: Show.ONLY, Show.ONLY: Show.AROUND, Show.AROUND: Show.ALL}
 _STAMPS = {"time": "full", "full": "none", "none": "time"}
 
 
-def _act(name: str, key: str, words: str, does: str) -> Action:
-    return Action(f"logs.{name}", (key,), words, Group.LOGS, "logs", does=does)
-
-
 class Logs(SearchableView):
     """All logs, or those of one object."""
 
@@ -46,18 +43,22 @@ class Logs(SearchableView):
     key = "7"
     takes = True
     period = 0.5
-    actions = (
-        _act("follow", "s", "follow new lines, or pause", "do_follow"),
-        _act("level", "v", "minimum level: all, info, warning, error", "do_level"),
-        _act("stamps", "t", "timestamps: time, date and time, none", "do_stamps"),
-        _act("since", "'", "choose the start time", "do_since"),
-        _act("mark", "m", "draw a line after the newest entry", "do_rule"),
-        _act("json", "J", "format JSON", "do_pretty"),
-        _act("clear", "E", "clear the screen; the logs are kept", "do_empty"),
-        _act("previous", "p", "go to the previous start of a worker", "do_previous"),
-        Action("look.previous", ("p",), "previous logs: before the last start", Group.LOOK, "object",
-               frozenset({"worker", "processor", "deployment"}), does="do_former"),
-    )  # fmt: skip
+
+    @staticmethod
+    def actions() -> tuple[Action, ...]:
+        """Return its actions."""
+        return (
+            Action("logs.follow", ("s",), "follow new lines, or pause", Group.LOGS, "logs", handler=on(Logs, lambda view: view.do_follow())),
+            Action("logs.level", ("v",), "minimum level: all, info, warning, error", Group.LOGS, "logs", handler=on(Logs, lambda view: view.do_level())),
+            Action("logs.stamps", ("t",), "timestamps: time, date and time, none", Group.LOGS, "logs", handler=on(Logs, lambda view: view.do_stamps())),
+            Action("logs.since", ("'",), "choose the start time", Group.LOGS, "logs", handler=on(Logs, lambda view: view.do_since())),
+            Action("logs.mark", ("m",), "draw a line after the newest entry", Group.LOGS, "logs", handler=on(Logs, lambda view: view.do_rule())),
+            Action("logs.json", ("J",), "format JSON", Group.LOGS, "logs", handler=on(Logs, lambda view: view.do_pretty())),
+            Action("logs.clear", ("E",), "clear the screen; the logs are kept", Group.LOGS, "logs", handler=on(Logs, lambda view: view.do_empty())),
+            Action("logs.previous", ("p",), "go to the previous start of a worker", Group.LOGS, "logs", handler=on(Logs, lambda view: view.do_previous())),
+            Action("look.previous", ("p",), "previous logs: before the last start", Group.LOOK, "object",
+                   frozenset({"worker", "processor", "deployment"}), handler=on(Navigation, lambda navigation: navigation.do_former())),
+        )  # fmt: skip
 
     def __init__(self, place: ViewPlace) -> None:
         super().__init__(place)

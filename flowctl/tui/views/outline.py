@@ -9,16 +9,7 @@ from textual import events
 from flowctl.render.basics.lines import Line
 from flowctl.render.basics.listing import follow
 from flowctl.render.cluster.overview import Item
-from flowctl.tui.commands.navigation_actions import LIMITED, moves
-from flowctl.tui.core.actions import Action, Group
 from flowctl.tui.widgets.canvas import Scrollable
-
-MOVES = (
-    *moves("outline", Group.MOVE, "first item", "last item"),
-    Action("outline.next-fault", ("n",), "next problem", Group.MOVE, "outline", does="do_fault:1"),
-    Action("outline.last-fault", ("N",), "previous problem", Group.MOVE, "outline", does="do_fault:-1"),
-    Action("outline.limit", ("b",), "bottleneck: show what limits the network", Group.LOOK, "outline", LIMITED, does="do_limit"),
-)  # fmt: skip
 
 
 class Outline(Scrollable):

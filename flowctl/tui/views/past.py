@@ -15,7 +15,7 @@ from flowctl.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.services.monitoring import past_graphs
 from flowctl.text.formatting import age, clock_time
-from flowctl.tui.core.actions import Action, Group
+from flowctl.tui.core.actions import Action, Group, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.protocols import ViewScreen
@@ -46,11 +46,15 @@ class Past(GraphView):
     is_past = True
     scopes = frozenset({"pick", "picture"})
     period = 0.0  # the past does not change
-    actions = (
-        Action("past.earlier", ("<",), "one minute earlier", Group.GRAPH, "past", does=f"do_shift:{-STEP}"),
-        Action("past.later", (">",), "one minute later", Group.GRAPH, "past", does=f"do_shift:{STEP}"),
-        Action("past.time", ("T",), "another time", Group.GRAPH, "past", does="do_time"),
-    )  # fmt: skip
+
+    @staticmethod
+    def actions() -> tuple[Action, ...]:
+        """Return its actions."""
+        return (
+            Action("past.earlier", ("<",), "one minute earlier", Group.GRAPH, "past", handler=on(Past, lambda view: view.do_shift(-STEP))),
+            Action("past.later", (">",), "one minute later", Group.GRAPH, "past", handler=on(Past, lambda view: view.do_shift(STEP))),
+            Action("past.time", ("T",), "another time", Group.GRAPH, "past", handler=on(Past, lambda view: view.do_time())),
+        )  # fmt: skip
 
     def __init__(self, place: ViewPlace) -> None:
         super().__init__(place)

@@ -19,6 +19,7 @@ from flowctl.services.networks import networks
 from flowctl.tui.core.actions import Action, Group
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.targets import Target, line
+from flowctl.tui.core.view import opens
 from flowctl.tui.core.view_history import ViewPlace
 from flowctl.tui.graph.graph_zoom import RenderedGraph, Zoom
 from flowctl.tui.graph.graphview import GraphSnapshot, GraphView, sketched
@@ -40,12 +41,16 @@ class Path(GraphView):
     needs = True
     period = 2.0
     level = Level.SHORT
-    actions = (
-        Action(
-            "look.path", ("p",), "path of the run on the graph", Group.LOOK, "object",
-            frozenset({"call", "run"}), does="do_open:path",
-        ),
-    )  # fmt: skip
+
+    @staticmethod
+    def actions() -> tuple[Action, ...]:
+        """Return its actions."""
+        return (
+            Action(
+                "look.path", ("p",), "path of the run on the graph", Group.LOOK, "object",
+                frozenset({"call", "run"}), handler=opens("path"),
+            ),
+        )  # fmt: skip
 
     def __init__(self, place: ViewPlace) -> None:
         super().__init__(place)

@@ -23,7 +23,7 @@ from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.textview import TextView
-from flowctl.tui.core.view import View
+from flowctl.tui.core.view import View, opens
 from flowctl.tui.core.view_history import ViewPlace
 
 ROWS = 200
@@ -96,7 +96,7 @@ class AboutMessages(View):
         elif word == "trace":
             self.do_trace()
         else:
-            self.main_screen.navigation.do_open(word)
+            super().do_open(word)
 
     def do_enter(self) -> None:
         """Open the selected message."""
@@ -122,11 +122,15 @@ class Messages(ListView, AboutMessages):
     kind = "message"
     needs = True
     period = 0.0
-    actions = (
-        Action("look.messages", ("m",), "messages waiting in the queue", Group.LOOK, "object",
-               _QUEUES, does="do_open:peek"),
-        *CHANGES,
-    )  # fmt: skip
+
+    @staticmethod
+    def actions() -> tuple[Action, ...]:
+        """Return its actions."""
+        return (
+            Action("look.messages", ("m",), "messages waiting in the queue", Group.LOOK, "object",
+                   _QUEUES, handler=opens("peek")),
+            *CHANGES,
+        )  # fmt: skip
 
     def reader(self) -> Read:
         """Read the queue once: reading is expensive for the broker, so only `r` repeats it."""

@@ -17,6 +17,7 @@ from flowctl.tui.core.actions import Action, Group
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import line
+from flowctl.tui.core.view import opens
 
 
 class Trace(ListView):
@@ -26,10 +27,14 @@ class Trace(ListView):
     words = "One run as a waterfall: waiting and running times"
     kind = "call"
     needs = True
-    actions = (
-        Action("look.trace", ("t",), "trace: the run as a waterfall", Group.LOOK, "object",
-               frozenset({"call", "run", "message"}), does="do_open:trace"),
-    )  # fmt: skip
+
+    @staticmethod
+    def actions() -> tuple[Action, ...]:
+        """Return its actions."""
+        return (
+            Action("look.trace", ("t",), "trace: the run as a waterfall", Group.LOOK, "object",
+                   frozenset({"call", "run", "message"}), handler=opens("trace")),
+        )  # fmt: skip
 
     def reader(self) -> Read:
         """Read all calls of the run."""

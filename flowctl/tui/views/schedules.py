@@ -8,7 +8,7 @@ from flowctl.recipe.syntax.units import parse_duration
 from flowctl.services.calls import backfills, schedules
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
-from flowctl.tui.core.actions import Effect, change, command
+from flowctl.tui.core.actions import Action, Effect, change, command
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target
 
@@ -86,42 +86,46 @@ class Schedules(ListView):
     none = "no schedules; `flowctl schedule set` or `cron` and `every` in a recipe add one"
     words = "Schedules: next and last call, input, state"
     kind = "schedule"
-    actions = (
-        change(
-            "schedule.pause", "P", "pause the schedule", Danger.MILD,
-            Effect(command("schedule pause"), _pause, "pause"), lambda target: not _is_paused(target),
-        ),
-        change(
-            "schedule.resume", "P", "resume the schedule", Danger.MILD,
-            Effect(command("schedule resume"), _resume, "resume"), _is_paused,
-        ),
-        change(
-            "schedule.fire", "R", "run now, without waiting for the schedule", Danger.MODERATE,
-            Effect(command("schedule fire"), _fire, "fire"),
-        ),
-        change(
-            "schedule.set", "S", "change the schedule", Danger.MILD,
-            Effect(
-                command("schedule set", _set_arguments), _set, "schedule",
-                argument="(*/5 * * * *, every 5m, at 2030-01-31T06:00Z)",
+
+    @staticmethod
+    def actions() -> tuple[Action, ...]:
+        """Return its actions."""
+        return (
+            change(
+                "schedule.pause", "P", "pause the schedule", Danger.MILD,
+                Effect(command("schedule pause"), _pause, "pause"), lambda target: not _is_paused(target),
             ),
-        ),
-        change(
-            "schedule.overlap", "C", "set whether runs may overlap", Danger.MILD,
-            Effect(
-                command("schedule set", _overlap_arguments), _set_overlap, "overlap",
-                argument="(allow, skip, queue-one)",
+            change(
+                "schedule.resume", "P", "resume the schedule", Danger.MILD,
+                Effect(command("schedule resume"), _resume, "resume"), _is_paused,
             ),
-        ),
-        change(
-            "schedule.backfill", "B", "run past due times that have not run", Danger.MODERATE,
-            Effect(
-                command("schedule backfill", _backfill_arguments), _backfill, "backfill",
-                argument="(2026-11-01 to 2026-11-30, 3d)",
+            change(
+                "schedule.fire", "R", "run now, without waiting for the schedule", Danger.MODERATE,
+                Effect(command("schedule fire"), _fire, "fire"),
             ),
-        ),
-        change(
-            "schedule.delete", "D", "delete the schedule", Danger.MODERATE,
-            Effect(command("schedule rm"), _delete, "delete"),
-        ),
-    )  # fmt: skip
+            change(
+                "schedule.set", "S", "change the schedule", Danger.MILD,
+                Effect(
+                    command("schedule set", _set_arguments), _set, "schedule",
+                    argument="(*/5 * * * *, every 5m, at 2030-01-31T06:00Z)",
+                ),
+            ),
+            change(
+                "schedule.overlap", "C", "set whether runs may overlap", Danger.MILD,
+                Effect(
+                    command("schedule set", _overlap_arguments), _set_overlap, "overlap",
+                    argument="(allow, skip, queue-one)",
+                ),
+            ),
+            change(
+                "schedule.backfill", "B", "run past due times that have not run", Danger.MODERATE,
+                Effect(
+                    command("schedule backfill", _backfill_arguments), _backfill, "backfill",
+                    argument="(2026-11-01 to 2026-11-30, 3d)",
+                ),
+            ),
+            change(
+                "schedule.delete", "D", "delete the schedule", Danger.MODERATE,
+                Effect(command("schedule rm"), _delete, "delete"),
+            ),
+        )  # fmt: skip

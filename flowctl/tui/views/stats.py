@@ -11,10 +11,11 @@ from flowctl.render.basics.tones import Tone
 from flowctl.render.cluster.stats import SPANS, charts
 from flowctl.services.control import Control
 from flowctl.services.monitoring import metrics, result_values
-from flowctl.tui.core.actions import Action, Group
+from flowctl.tui.core.actions import Action, Group, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.textview import TextView
+from flowctl.tui.core.view import opens
 from flowctl.tui.core.view_history import ViewPlace
 
 MEASURED = frozenset({"agent", "worker", "processor", "queue", "plug", "socket"})
@@ -29,10 +30,14 @@ class Stats(TextView):
     scopes = frozenset({"text", "object"})
     needs = True
     period = 5.0
-    actions = (
-        Action("look.stats", ("s",), "charts over time", Group.LOOK, "pick", MEASURED, does="do_open:stats"),
-        Action("stats.since", ("'",), "time range: 15m, 1h, 6h, 24h", Group.TEXT, "stats", does="do_span"),
-    )  # fmt: skip
+
+    @staticmethod
+    def actions() -> tuple[Action, ...]:
+        """Return its actions."""
+        return (
+            Action("look.stats", ("s",), "charts over time", Group.LOOK, "pick", MEASURED, handler=opens("stats")),
+            Action("stats.since", ("'",), "time range: 15m, 1h, 6h, 24h", Group.TEXT, "stats", handler=on(Stats, lambda view: view.do_span())),
+        )  # fmt: skip
 
     def __init__(self, place: ViewPlace) -> None:
         super().__init__(place)

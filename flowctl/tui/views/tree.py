@@ -13,10 +13,11 @@ from flowctl.render.cluster.trees import CollapsedRows, Forest, forest, visible
 from flowctl.services.control import Control
 from flowctl.services.monitoring import trees
 from flowctl.text.formatting import count, plural
-from flowctl.tui.core.actions import Action, Group
+from flowctl.tui.core.actions import Action, Group, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target, line
+from flowctl.tui.core.view import opens
 from flowctl.tui.widgets.grid import Grid
 
 _GROWS = frozenset(trees.KINDS)
@@ -25,16 +26,12 @@ Grow = Callable[[Control], list[TreeItem]]
 
 
 def _folding(word: str) -> tuple[Action, ...]:
-    keys = (
-        ("right", "right", "expand, then go to the first child", "do_unfold"),
-        ("left", "left", "collapse, then go to the parent", "do_fold"),
-        ("in", "}", "expand one more level", "do_level:1"),
-        ("out", "{", "collapse one level", "do_level:-1"),
-    )
-    return tuple(
-        Action(f"{word}.{name}", (key,), words, Group.MOVE, word, does=does)
-        for name, key, words, does in keys
-    )
+    return (
+        Action(f"{word}.right", ("right",), "expand, then go to the first child", Group.MOVE, word, handler=on(Tree, lambda view: view.do_unfold())),
+        Action(f"{word}.left", ("left",), "collapse, then go to the parent", Group.MOVE, word, handler=on(Tree, lambda view: view.do_fold())),
+        Action(f"{word}.in", ("}",), "expand one more level", Group.MOVE, word, handler=on(Tree, lambda view: view.do_level(1))),
+        Action(f"{word}.out", ("{",), "collapse one level", Group.MOVE, word, handler=on(Tree, lambda view: view.do_level(-1))),
+    )  # fmt: skip
 
 
 class CollapsibleGrid(Grid):
@@ -75,11 +72,15 @@ class Tree(ListView):
     )
     grid: CollapsibleGrid
     kind = "object"
-    actions = (
-        Action("look.tree", ("x",), "tree: its parts and workers", Group.LOOK, "object",
-               _GROWS, does="do_open:tree"),
-        *_folding("tree"),
-    )  # fmt: skip
+
+    @staticmethod
+    def actions() -> tuple[Action, ...]:
+        """Return its actions."""
+        return (
+            Action("look.tree", ("x",), "tree: its parts and workers", Group.LOOK, "object",
+                   _GROWS, handler=opens("tree")),
+            *_folding("tree"),
+        )  # fmt: skip
 
     def make_grid(self) -> Grid:
         """Return rows that can be collapsed."""
@@ -201,11 +202,15 @@ class Users(Tree):
     words = "Upstream sockets and plugs of an object"
     title = "upstream of"
     needs = True
-    actions = (
-        Action("look.users", ("u",), "used by: its upstream sockets and plugs", Group.LOOK, "object",
-               _USED, does="do_open:users"),
-        *_folding("users"),
-    )  # fmt: skip
+
+    @staticmethod
+    def actions() -> tuple[Action, ...]:
+        """Return its actions."""
+        return (
+            Action("look.users", ("u",), "used by: its upstream sockets and plugs", Group.LOOK, "object",
+                   _USED, handler=opens("users")),
+            *_folding("users"),
+        )  # fmt: skip
 
     def grow(self) -> Grow:
         """Return the function that reads the upstream tree."""

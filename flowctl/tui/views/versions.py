@@ -5,6 +5,7 @@ from __future__ import annotations
 from flowctl.tui.core.actions import Action, Group
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import line
+from flowctl.tui.core.view import opens
 
 
 class Versions(ListView):
@@ -16,13 +17,17 @@ class Versions(ListView):
     kind = "version"
     takes = True
     period = 2.0
-    actions = tuple(
-        Action(
-            f"{view}.versions", ("v",), "versions: compare and restore", Group.LOOK, view,
-            frozenset({kind}), does="do_open:versions",
-        )
-        for view, kind in (("flows", "network"), ("processors", "processor"))
-    )  # fmt: skip
+
+    @staticmethod
+    def actions() -> tuple[Action, ...]:
+        """Return its actions."""
+        return tuple(
+            Action(
+                f"{view}.versions", ("v",), "versions: compare and restore", Group.LOOK, view,
+                frozenset({kind}), handler=opens("versions"),
+            )
+            for view, kind in (("flows", "network"), ("processors", "processor"))
+        )  # fmt: skip
 
     def command(self) -> str:
         """Return the same as a command."""

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from flowctl.config import toml_source
 from flowctl.render.basics import layouts
 from flowctl.render.basics.layouts import Layouts
+from flowctl.tui.commands.plugin_runner import PluginRunner
 from flowctl.tui.core import keymap, plugins
-from flowctl.tui.core.actions import Registry
+from flowctl.tui.core.actions import Registry, on
 from flowctl.tui.core.keymap import Keymap
 from flowctl.tui.core.plugins import Plugin
 from flowctl.tui.core.view import View
@@ -24,8 +25,6 @@ class UserConfig:
     """All actions, including those of plugins."""
     keymap: Keymap
     layouts: Layouts
-    plugins: Mapping[str, Plugin]
-    """By name."""
 
 
 def load(registry: Registry, folder: Path, preset: str, views: Sequence[type[View]]) -> UserConfig:
@@ -35,7 +34,7 @@ def load(registry: Registry, folder: Path, preset: str, views: Sequence[type[Vie
         Misconfigured: a file cannot be read or is invalid.
     """
     source = toml_source.read(folder / plugins.FILE)
-    own = plugins.read(source, [view.word for view in views])
+    own = [_with_handler(plugin) for plugin in plugins.read(source, [view.word for view in views])]
     registry.add(*(plugin.action for plugin in own))
     keys = keymap.load(registry, folder / keymap.FILE, preset)
     places = [frozenset({"global", *view.scopes, view.word}) for view in views]
@@ -45,4 +44,9 @@ def load(registry: Registry, folder: Path, preset: str, views: Sequence[type[Vie
     keys = replace(keys, own=keys.own | {plugin.action.id for plugin in own})
     listings = [view.word for view in views if "list" in view.scopes]
     looks = layouts.layouts_of(toml_source.read(folder / layouts.FILE), listings)
-    return UserConfig(registry, keys, looks, {plugin.name: plugin for plugin in own})
+    return UserConfig(registry, keys, looks)
+
+
+def _with_handler(plugin: Plugin) -> Plugin:
+    handler = on(PluginRunner, lambda runner: runner.do_plugin(plugin))
+    return replace(plugin, action=replace(plugin.action, handler=handler))

@@ -1,0 +1,139 @@
+"""Builds the registry: the actions of all views, of lists, texts and drafts, and those that views add."""
+
+from __future__ import annotations
+
+from flowctl.services.editing.editing import KINDS
+from flowctl.tui.commands.command_line import CommandLine
+from flowctl.tui.commands.editing import ObjectEditor
+from flowctl.tui.commands.navigation import LIMITED, Navigation
+from flowctl.tui.commands.operations import CHANGES
+from flowctl.tui.commands.split_view import SplitView
+from flowctl.tui.core.actions import Action, Group, Registry, on
+from flowctl.tui.core.listview import ListView
+from flowctl.tui.core.targets import Target
+from flowctl.tui.core.textview import SearchableView
+from flowctl.tui.core.view import View, moves, opens, switch
+from flowctl.tui.editor.add_menu import AddMenu
+from flowctl.tui.editor.draft_copies import DraftCopies
+from flowctl.tui.editor.library_saving import LibrarySaving
+from flowctl.tui.editor.message_sender import MessageSender
+from flowctl.tui.editor.network_editor import NetworkEditor
+from flowctl.tui.editor.plug_menu import PlugMenu
+from flowctl.tui.editor.processor_editor import ProcessorEditor
+from flowctl.tui.editor.settings_editor import SettingsEditor
+from flowctl.tui.editor.trial_runner import TrialRunner
+from flowctl.tui.graph.drafted_view import DraftedView
+from flowctl.tui.main_screen import MainScreen
+from flowctl.tui.views import VIEWS
+from flowctl.tui.views.graph import Graph
+
+EVERYWHERE = (
+    Action("prompt.command", (":",), "enter a command", Group.GLOBAL, handler=on(CommandLine, lambda commands: commands.do_prompt())),
+    Action("prompt.palette", (";", "ctrl+p"), "search all actions and views", Group.GLOBAL, handler=on(CommandLine, lambda commands: commands.do_palette())),
+    Action("actions", (), "list the actions of the selected object", Group.GLOBAL, handler=on(CommandLine, lambda commands: commands.do_actions())),
+    Action("prompt.filter", ("/",), "filter the list or search the text", Group.FILTER, handler=on(Navigation, lambda navigation: navigation.do_search())),
+    Action("help", ("?", "f1"), "show the keys of this view", Group.GLOBAL, handler=on(Navigation, lambda navigation: navigation.do_help())),
+    Action("back", ("escape",), "cancel or clear; otherwise leave the view like q", Group.GLOBAL, handler=on(Navigation, lambda navigation: navigation.do_escape())),
+    Action("quit", ("q",), "leave the view; in the first view, quit", Group.GLOBAL, handler=on(Navigation, lambda navigation: navigation.do_quit())),
+    Action("view.back", ("[",), "previous view in the history", Group.GLOBAL, handler=on(Navigation, lambda navigation: navigation.do_history(-1))),
+    Action("view.forward", ("]",), "next view in the history", Group.GLOBAL, handler=on(Navigation, lambda navigation: navigation.do_history(1))),
+    Action("view.last", ("`",), "switch between the last two views", Group.GLOBAL, handler=on(Navigation, lambda navigation: navigation.do_last())),
+    Action("context", ("@",), "choose the cluster and the network", Group.GLOBAL, handler=on(CommandLine, lambda commands: commands.do_context())),
+    Action("copy.command", ("Y",), "copy the equivalent flowctl command", Group.GLOBAL, handler=on(Navigation, lambda navigation: navigation.do_copy_command())),
+    Action("export", (), "export the view to a file", Group.GLOBAL, handler=on(CommandLine, lambda commands: commands.do_export())),
+    Action("full", ("f",), "full screen: hide the bars", Group.GLOBAL, handler=on(MainScreen, lambda screen: screen.do_full())),
+    Action("beside", ("|",), "split view: details, logs or charts of the selection", Group.GLOBAL, handler=on(SplitView, lambda split: split.do_beside())),
+    Action("beside.close", ("\\",), "close the split view", Group.GLOBAL, handler=on(SplitView, lambda split: split.do_close_beside())),
+    Action("beside.down", (".",), "scroll the split view down", Group.GLOBAL, handler=on(SplitView, lambda split: split.do_scroll_beside(0.5))),
+    Action("beside.up", (",",), "scroll the split view up", Group.GLOBAL, handler=on(SplitView, lambda split: split.do_scroll_beside(-0.5))),
+    Action("refresh", ("r", "ctrl+r"), "refresh now", Group.GLOBAL, handler=on(View, lambda view: view.do_refresh())),
+    Action("messages", ("H",), "past messages with their times and commands", Group.GLOBAL, handler=on(Navigation, lambda navigation: navigation.do_messages())),
+    Action("menu", ("0",), "menu: views, recipes, dead letters, themes, help", Group.VIEWS, handler=on(CommandLine, lambda commands: commands.do_menu())),
+    Action("undo", ("z",), "undo the last change", Group.GLOBAL, handler=on(View, lambda view: view.do_undo())),
+    Action("redo", ("Z",), "redo the last undone change", Group.GLOBAL, handler=on(View, lambda view: view.do_redo())),
+)  # fmt: skip
+
+LISTS = (
+    *moves("list", Group.MOVE, "first row", "last row"),
+    Action("list.sort-next", (">",), "sort by the next column", Group.FILTER, "list", handler=on(ListView, lambda view: view.do_sort(1))),
+    Action("list.sort-last", ("<",), "sort by the previous column", Group.FILTER, "list", handler=on(ListView, lambda view: view.do_sort(-1))),
+    Action("list.reverse", ("o",), "reverse the order", Group.FILTER, "list", handler=on(ListView, lambda view: view.do_reverse())),
+    Action("list.wide", ("w",), "show all columns", Group.FILTER, "list", handler=on(ListView, lambda view: view.do_wide())),
+    Action("list.faults", ("F",), "show only objects with problems", Group.FILTER, "list", handler=on(ListView, lambda view: view.do_faults())),
+    Action("list.next-fault", ("n",), "next problem", Group.MOVE, "list", handler=on(ListView, lambda view: view.do_fault(1))),
+    Action("list.last-fault", ("N",), "previous problem", Group.MOVE, "list", handler=on(ListView, lambda view: view.do_fault(-1))),
+    Action("list.limit", ("b",), "bottleneck: show what limits the network", Group.LOOK, "list", LIMITED, handler=on(Navigation, lambda navigation: navigation.do_limit())),
+    Action("mark.one", ("space",), "mark the row and move down", Group.MARK, "list", handler=on(ListView, lambda view: view.do_mark())),
+    Action("mark.range", ("V",), "mark all rows from the last mark to here", Group.MARK, "list", handler=on(ListView, lambda view: view.do_mark_range())),
+    Action("mark.all", ("*",), "mark all rows that match the filter", Group.MARK, "list", handler=on(ListView, lambda view: view.do_mark_all())),
+    Action("mark.none", ("U",), "unmark all", Group.MARK, "list", handler=on(ListView, lambda view: view.do_unmark())),
+)  # fmt: skip
+
+_LOGGED = frozenset({"network", "processor", "socket", "worker", "agent", "node", "deployment"})
+
+
+def _has_failed(target: Target) -> bool:
+    """Return whether a row has dead letters or recent failures: only then the key is worth a hint."""
+    return bool(target.document.get("dead") or target.document.get("failures"))
+
+
+OBJECTS = (
+    Action("look.open", ("enter",), "open", Group.LOOK, "object", handler=on(View, lambda view: view.do_enter())),
+    Action("look.describe", ("d",), "describe: show all details", Group.LOOK, "object", handler=opens("describe")),
+    Action("look.yaml", ("y",), "show as YAML", Group.LOOK, "object", handler=opens("yaml")),
+    Action("look.logs", ("l",), "logs", Group.LOOK, "object", _LOGGED, handler=opens("logs")),
+    Action("look.failures", ("m",), "messages that failed: failed calls and dead letters", Group.LOOK, "object", frozenset({"network", "processor"}), handler=opens("errors"), when=_has_failed),
+    Action("look.edit", ("e",), "edit as text; shows the plan before applying it", Group.LOOK, "object", frozenset(KINDS), handler=on(ObjectEditor, lambda editor: editor.do_edit_object())),
+    Action("copy.name", ("c",), "copy the name", Group.LOOK, "pick", handler=on(Navigation, lambda navigation: navigation.do_copy_name())),
+)  # fmt: skip
+
+TEXTS = (
+    *moves("text", Group.TEXT, "beginning of the text", "end of the text"),
+    Action("text.left", ("left",), "scroll left", Group.TEXT, "text", handler=on(SearchableView, lambda view: view.do_shift(-8))),
+    Action("text.right", ("right",), "scroll right", Group.TEXT, "text", handler=on(SearchableView, lambda view: view.do_shift(8))),
+    Action("text.next", ("n",), "next match", Group.TEXT, "text", handler=on(SearchableView, lambda view: view.do_find(1))),
+    Action("text.last", ("N",), "previous match", Group.TEXT, "text", handler=on(SearchableView, lambda view: view.do_find(-1))),
+    Action("text.wrap", ("w",), "wrap long lines", Group.TEXT, "text", handler=on(SearchableView, lambda view: view.do_wrap())),
+    Action("text.only", ("&",), "show only matching lines", Group.TEXT, "text", handler=on(SearchableView, lambda view: view.do_only_matches())),
+    Action("text.copy", ("c",), "copy the whole text", Group.TEXT, "text", handler=on(SearchableView, lambda view: view.do_copy_text())),
+    Action("text.save", ("W",), "save the text to a file", Group.TEXT, "text", handler=on(SearchableView, lambda view: view.do_save_text())),
+)  # fmt: skip
+
+_ANY = frozenset({"", "network", "processor", "socket", "plug"})
+"""Everything in a graph, and an empty one."""
+_CARDS = frozenset({"processor", "socket"})
+_PROCESSOR = frozenset({"processor"})
+
+DRAFTING = (
+    Action("draft.add", ("A",), "add a processor, or an entry of the library, to a draft", Group.CHANGE, "graph", _ANY, handler=on(AddMenu, lambda menu: menu.do_add_processor())),
+    Action("draft.connect", ("C",), "connect a socket to another one, in a draft", Group.CHANGE, "graph", _CARDS, handler=on(PlugMenu, lambda menu: menu.do_connect())),
+    Action("library.save", ("X",), "save the processor, or the marked ones, to the library", Group.CHANGE, "graph", _PROCESSOR, handler=on(LibrarySaving, lambda saving: saving.do_save_to_library())),
+    Action("draft.begin", ("E",), "begin a draft; in one, list its changes", Group.GRAPH, "graph", handler=on(NetworkEditor, lambda editor: editor.do_draft())),
+    Action("graph.try", ("t",), "try: run a socket on this machine with a test message", Group.GRAPH, "graph", _CARDS, handler=on(TrialRunner, lambda runner: runner.do_try())),
+    Action("socket.send", ("J",), "send a message (JSON) to the socket", Group.GRAPH, "graph", _CARDS, handler=on(MessageSender, lambda sender: sender.do_send())),
+    Action("draft.apply", ("enter",), "apply the draft as one change", Group.GRAPH, "draft", handler=on(NetworkEditor, lambda editor: editor.do_apply_draft())),
+    Action("draft.back", ("u",), "undo the last edit of the draft", Group.GRAPH, "draft", handler=on(NetworkEditor, lambda editor: editor.do_step_back())),
+    Action("draft.code", ("e",), "edit the code, and choose its sockets", Group.GRAPH, "draft", _CARDS, handler=on(ProcessorEditor, lambda editor: editor.do_edit_code())),
+    Action("draft.save", ("W",), "save the draft as a recipe", Group.GRAPH, "draft", handler=on(NetworkEditor, lambda editor: editor.do_save_draft())),
+    Action("draft.settings", ("S",), "change settings in a form; press again for the network", Group.CHANGE, "draft", _ANY, handler=on(SettingsEditor, lambda editor: editor.do_settings())),
+    Action("draft.more", ("+",), "raise the concurrency by 1 in the draft", Group.CHANGE, "draft", _PROCESSOR, handler=on(NetworkEditor, lambda editor: editor.do_scale_drafted(1))),
+    Action("draft.less", ("-",), "lower the concurrency by 1 in the draft", Group.CHANGE, "draft", _PROCESSOR, handler=on(NetworkEditor, lambda editor: editor.do_scale_drafted(-1))),
+    Action("draft.rename", ("M",), "rename a processor, or a socket that the draft adds", Group.CHANGE, "draft", _CARDS, handler=on(NetworkEditor, lambda editor: editor.do_rename())),
+    Action("draft.mark", ("space",), "mark the processor, to copy, delete or save several", Group.MARK, "draft", _CARDS, handler=on(DraftedView, lambda view: view.do_mark_card())),
+    Action("draft.copy", ("B",), "copy processors in the draft, or to another network", Group.CHANGE, "draft", _ANY, handler=on(DraftCopies, lambda copies: copies.do_copy_drafted())),
+    Action("draft.delete", ("D",), "delete in the draft", Group.CHANGE, "draft", handler=on(NetworkEditor, lambda editor: editor.do_delete_drafted())),
+)  # fmt: skip
+"""Nothing changes in the network before the draft is applied."""
+
+
+def registry() -> Registry:
+    """Return all built-in actions, in the order in which help and palette list them."""
+    actions = Registry()
+    actions.add(*EVERYWHERE, *LISTS, *OBJECTS, *TEXTS, *CHANGES)
+    for view in VIEWS:
+        if view.key:
+            actions.add(switch(f"view.{view.word}", view.key, view.words, view.word))
+        actions.add(*view.actions())
+        if view is Graph:
+            actions.add(*DRAFTING)
+    return actions
