@@ -13,7 +13,6 @@ from functools import partial
 from pathlib import Path
 
 from textual.app import App
-from textual.driver import Driver
 
 from flowctl.clock import Clock, SystemClock
 from flowctl.config.contexts import DEFAULT
@@ -32,7 +31,7 @@ from flowctl.tui.core.view_history import ViewPlace
 from flowctl.tui.main_screen import MainScreen
 from flowctl.tui.registry import registry
 from flowctl.tui.views import VIEWS
-from flowctl.tui.widgets.keyboard import attach
+from flowctl.tui.widgets.textual_internals import use_keyboard
 from flowctl.tui.widgets.themes import THEMES, choose, is_plain
 
 PATIENCE = 2.0
@@ -87,7 +86,7 @@ class Cockpit(App[None], inherit_bindings=False):
         environ = os.environ if environ is None else environ
         theme = choose(options.theme or settings.theme, environ)
         super().__init__(ansi_color=True)
-        attach(self.driver_class)
+        use_keyboard(self.driver_class)
         self.settings, self.options, self.environ = settings, options, environ
         self.clock = clock or SystemClock()
         self.begun = self.clock.now()
@@ -238,12 +237,6 @@ class Cockpit(App[None], inherit_bindings=False):
         self.screen.refresh(layout=True)
         for widget in self.screen.query("*"):
             widget.refresh()
-
-    def send(self, text: str) -> None:
-        """Write a control sequence to the terminal."""
-        driver: Driver | None = self._driver
-        if driver is not None:
-            driver.write(text)
 
     def interrupted(self) -> None:
         """Handle Ctrl-C: the second within two seconds quits."""

@@ -48,9 +48,9 @@ from flowctl.tui.editor.processor_editor import ProcessorEditor
 from flowctl.tui.editor.settings_editor import SettingsEditor
 from flowctl.tui.editor.trial_runner import TrialRunner
 from flowctl.tui.widgets.canvas import Bar, Canvas
-from flowctl.tui.widgets.compositor_patch import PartialCompositor, clear_style_caches
 from flowctl.tui.widgets.panels import Dialog, Panel
 from flowctl.tui.widgets.prompt import Prompt, Question
+from flowctl.tui.widgets.textual_internals import clear_style_caches, use_partial_compositor
 
 if TYPE_CHECKING:
     from textual.widget import Widget
@@ -68,7 +68,7 @@ class MainScreen(Screen[None], inherit_bindings=False):
     def __init__(self, cockpit: Application, first: ViewPlace) -> None:
         super().__init__()
         self.cockpit = cockpit
-        self._compositor = PartialCompositor()
+        use_partial_compositor(self)
         self.history = History(first)
         self.panes, self.split_view = Panes(), SplitView()
         self.action_runner = ActionRunner(self)

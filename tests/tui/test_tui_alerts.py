@@ -17,8 +17,8 @@ def test_what_was_raised_before_is_a_badge_and_what_is_new_is_told(home: Home) -
     home.control.store.alerts.change([alert(home)], [])
 
     async def play(screen: Screen) -> None:
-        rung: list[str] = []
-        screen.app.send = rung.append  # type: ignore[method-assign]
+        rung: list[bool] = []
+        screen.app.bell = lambda: rung.append(True)  # type: ignore[method-assign]
         await screen.until_says("! 1 alert ")
         assert "alert: " not in screen.text
         home.control.store.alerts.change([alert(home, "mail")], [])
@@ -26,7 +26,7 @@ def test_what_was_raised_before_is_a_badge_and_what_is_new_is_told(home: Home) -
         screen.main_screen.tick()
         await screen.until_says("! 2 alerts")
         assert "alert: shop/mail has had no executor for 30s" in screen.text
-        assert rung == ["\a"]
+        assert rung == [True]
         home.control.store.alerts.change([], [alert(home), alert(home, "mail")])
         screen.clock.pass_by(6)
         screen.main_screen.tick()

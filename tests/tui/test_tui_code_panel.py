@@ -1,9 +1,8 @@
 """The panel for code: what is typed and pasted is what it returns."""
 
 from flowctl.render.basics.tones import Tone
-from flowctl.tui.widgets import code_highlighting
-from flowctl.tui.widgets.code_highlighting import highlighted
-from flowctl.tui.widgets.code_panel import CodePanel
+from flowctl.tui.widgets import code_panel
+from flowctl.tui.widgets.code_panel import CodePanel, highlighted
 from tests.screen import Home, Screen
 
 
@@ -85,7 +84,7 @@ def test_code_is_highlighted_as_it_is_typed(home: Home) -> None:
 def test_typing_in_long_code_analyses_only_the_function_that_changes() -> None:
     rows = [f"def f{n // 2}(x):" if n % 2 == 0 else "    return x" for n in range(2000)]
     highlighted(rows)
-    known = code_highlighting._lines.cache_info().misses
+    known = code_panel._lines.cache_info().misses
     rows[1001] += " + 1"
     assert highlighted(rows)[1001].text == "    return x + 1"
-    assert code_highlighting._lines.cache_info().misses == known + 1
+    assert code_panel._lines.cache_info().misses == known + 1

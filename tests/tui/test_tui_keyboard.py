@@ -8,7 +8,7 @@ from textual.drivers.headless_driver import HeadlessDriver
 from textual.drivers.linux_driver import LinuxDriver
 
 from flowctl.tui.main_screen import name_of
-from flowctl.tui.widgets.keyboard import Keyboard, attach
+from flowctl.tui.widgets.textual_internals import Keyboard, use_keyboard
 
 
 def typed(*pieces: str) -> list[str]:
@@ -49,7 +49,7 @@ def test_what_is_one_key_stays_one(sequence: str, key: str) -> None:
 def test_the_driver_of_a_terminal_reads_with_it(monkeypatch: pytest.MonkeyPatch) -> None:
     module = sys.modules[LinuxDriver.__module__]
     monkeypatch.setattr(module, "XTermParser", object)
-    attach(HeadlessDriver)
+    use_keyboard(HeadlessDriver)
     assert vars(module)["XTermParser"] is object
-    attach(LinuxDriver)
+    use_keyboard(LinuxDriver)
     assert vars(module)["XTermParser"] is Keyboard

@@ -8,9 +8,11 @@ from hypothesis import strategies as st
 from rich.cells import cell_len
 from rich.segment import Segment
 from rich.style import Style
-from textual._ansi_theme import ALABASTER, MONOKAI
+from textual.app import App
 
 from tests import svg
+
+DARK, LIGHT = App().ansi_theme_dark, App().ansi_theme_light
 
 STYLES = st.sampled_from(
     ["none", "bold red", "on blue", "reverse", "dim", "underline", "italic color(75) on color(238)"]
@@ -23,19 +25,17 @@ def test_the_text_comes_back_as_it_was(rows: list[list[Segment]]) -> None:
     texts = ["".join(part.text for part in row) for row in rows]
     width = max(map(cell_len, texts))
     padded = [text + " " * (width - cell_len(text)) for text in texts]
-    assert svg.read(svg.write(rows, MONOKAI)) == padded
+    assert svg.read(svg.write(rows, DARK)) == padded
 
 
-def drawn(text: str, style: str = "none", theme=MONOKAI) -> str:
+def drawn(text: str, style: str = "none", theme=DARK) -> str:
     """Return the lines of a picture of one row."""
     return svg.write([[Segment(text, Style.parse(style))]], theme)
 
 
 def test_every_run_begins_in_its_column() -> None:
     row = [Segment("ab日本c "), Segment("d▲", Style(bold=True))]
-    found = re.findall(
-        r'x="(\d+)"(?: textLength="(\d+)")?>([^<]+)</tspan>', svg.write([row], MONOKAI)
-    )
+    found = re.findall(r'x="(\d+)"(?: textLength="(\d+)")?>([^<]+)</tspan>', svg.write([row], DARK))
     cells = [(int(x) // svg.WIDE, int(size or 0) // svg.WIDE, text) for x, size, text in found]
     assert cells == [
         (0, 0, "ab"), (2, 2, "日"), (4, 2, "本"), (6, 0, "c"), (8, 0, "d"), (9, 1, "▲"),
@@ -53,14 +53,14 @@ def test_every_run_begins_in_its_column() -> None:
     ],
 )
 def test_colours_are_those_of_the_terminal(style: str, fore: str, back: str) -> None:
-    assert svg.paint(Style.parse(style), MONOKAI)[:2] == (fore, back)
+    assert svg.paint(Style.parse(style), DARK)[:2] == (fore, back)
     picture = drawn("x", style)
     assert f"fill:{fore}" in picture
     assert f'fill="{back}"' in picture
 
 
 def test_what_is_dim_is_nearer_to_its_background() -> None:
-    dim, plain = (svg.paint(Style.parse(style), ALABASTER) for style in ("dim", "none"))
+    dim, plain = (svg.paint(Style.parse(style), LIGHT) for style in ("dim", "none"))
     assert plain.fore == "#000000" < dim.fore < plain.back == dim.back
 
 
@@ -76,7 +76,7 @@ def test_each_style_has_a_class_of_its_own_name() -> None:
 def test_a_row_that_changes_changes_its_line_only() -> None:
     def lines(middle: str) -> list[str]:
         return svg.write(
-            [[Segment(word)] for word in ("above", middle, "below")], MONOKAI
+            [[Segment(word)] for word in ("above", middle, "below")], DARK
         ).splitlines()
 
     one, two = lines("a row"), lines("a cow")

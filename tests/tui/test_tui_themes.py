@@ -2,7 +2,7 @@
 
 import pytest
 from rich.color import Color
-from textual._ansi_theme import MONOKAI
+from textual.app import App
 
 from flowctl.render.basics.tones import Tone
 from flowctl.tui.app import CockpitOptions
@@ -34,7 +34,10 @@ def contrast(one: str, other: str) -> float:
 
 def weak(color_theme: ColorTheme, under: str, over: str, least: float) -> dict[str, float]:
     """Return the tones that can hardly be read, with their contrasts."""
-    shown = {tone: svg.paint(_style(color_theme.name, tone, under, over), MONOKAI) for tone in Tone}
+    terminal = App().ansi_theme_dark
+    shown = {
+        tone: svg.paint(_style(color_theme.name, tone, under, over), terminal) for tone in Tone
+    }
     told = {str(tone): round(contrast(*seen[:2]), 1) for tone, seen in shown.items()}
     return {tone: found for tone, found in told.items() if found < least}
 

@@ -53,5 +53,5 @@ class AlertNotifier:
             more = f" (and {len(fresh) - 1} more)" if len(fresh) > 1 else ""
             self._screen.show_message(f"alert: {fresh[0].sentence}{more}; :alerts", Tone.BAD)
             if self._screen.cockpit.alert_bell:
-                self._screen.cockpit.send("\a")
+                self._screen.app.bell()
         self._screen.changed()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import subprocess
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -13,13 +12,9 @@ LIMIT = 100_000
 """Maximum number of bytes; terminals drop longer texts."""
 
 
-def osc52(text: str) -> str:
-    """Return the control sequence that copies a text.
-
-    >>> osc52("hi") == "\\x1b]52;c;aGk=\\x07"
-    True
-    """
-    return f"\x1b]52;c;{base64.b64encode(text.encode()[:LIMIT]).decode()}\x07"
+def for_terminal(text: str) -> str:
+    """Return as much of a text as terminals accept."""
+    return text.encode()[:LIMIT].decode(errors="ignore")
 
 
 _PROGRAMS = (

@@ -19,8 +19,8 @@ from flowctl.render.basics.table import VERSION, builtin
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.saving import save
 from flowctl.tui.core.view import View
-from flowctl.tui.widgets.compositor_patch import cells, settle
 from flowctl.tui.widgets.grid import Grid
+from flowctl.tui.widgets.textual_internals import cells, update_layout
 
 
 def export(screen: Screen[Any], view: View, name: str) -> Path:
@@ -29,7 +29,7 @@ def export(screen: Screen[Any], view: View, name: str) -> Path:
     Raises:
         InvalidInput: the view does not support this format, or the file cannot be created.
     """
-    settle(screen)
+    update_layout(screen)
     suffix = Path(name).suffix
     if listed := _LISTINGS.get(suffix):
         text = listed(_listing(view))

@@ -11,7 +11,7 @@ from flowctl.services.control import Control
 from flowctl.services.monitoring import flow_graphs
 from flowctl.services.networks import networks
 from flowctl.tui.commands.action_runner import ActionRunner
-from flowctl.tui.commands.clipboard import hand_over, keep, native, osc52
+from flowctl.tui.commands.clipboard import for_terminal, hand_over, keep, native
 from flowctl.tui.commands.helping import help_lines
 from flowctl.tui.core import messages
 from flowctl.tui.core.background_reads import Reading
@@ -243,7 +243,7 @@ class Navigation:
     def copy(self, text: str, what: str = "") -> None:
         """Copy a text to the clipboard and to a file, as not every terminal supports copying."""
         cockpit = self._screen.cockpit
-        cockpit.send(osc52(text))
+        self._screen.app.copy_to_clipboard(for_terminal(text))
         shown = what or text.splitlines()[0]
         if cockpit.is_remote:
             self._screen.show_message(f"copied: {shown}", Tone.GOOD)

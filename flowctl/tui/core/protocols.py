@@ -110,9 +110,6 @@ class Application(Protocol):
     def set_theme(self, name: str) -> None:
         """Change the theme."""
 
-    def send(self, text: str) -> None:
-        """Write a control sequence to the terminal."""
-
     def interrupted(self) -> None:
         """Handle Ctrl-C."""
 

@@ -1,13 +1,21 @@
-"""Common part of both servers of the cockpit for browsers: the pages, and a check of each request."""
+"""Common part of both servers of the cockpit for browsers: the pages, and a check of each request.
+
+The only module that uses private parts of textual-serve: it has no public way to add a middleware, or to give
+each window its own environment. `tests/tui/test_tui_textual_internals.py` fails if a release changes them.
+"""
 
 from __future__ import annotations
 
+import asyncio
 import socket
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 from aiohttp import web
+from textual_serve.app_service import AppService
 from textual_serve.server import Server
 
 _POLICY = (
@@ -18,8 +26,44 @@ _POLICY = (
 """The Content-Security-Policy: pages neither load from nor send to other servers."""
 _PAGE = Path(__file__).parent / "page"
 """Replaces the page of textual-serve, which loads a font from Google and accepts keys only after a click."""
+_STOP_TIMEOUT = 5.0
+"""Seconds that a cockpit has to end."""
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
+
+
+class CockpitProcess(AppService):
+    """The process of a cockpit, and its connection to a window."""
+
+    def __init__(self, words: Sequence[str], environment: Mapping[str, str], **more: Any) -> None:
+        super().__init__(words[0], **more)
+        self._words, self._environment = words, environment
+
+    def _build_environment(self, width: int = 80, height: int = 24) -> dict[str, str]:
+        return {**super()._build_environment(width, height), **self._environment}
+
+    async def _open_app_process(
+        self, width: int = 80, height: int = 24
+    ) -> asyncio.subprocess.Process:
+        pipe = asyncio.subprocess.PIPE
+        self._process = process = await asyncio.create_subprocess_exec(
+            *self._words, stdin=pipe, stdout=pipe, stderr=pipe,
+            env=self._build_environment(width, height),
+        )  # fmt: skip
+        self._stdin = process.stdin
+        return process
+
+    async def stop(self) -> None:
+        """End the process; kill it if it does not end in time."""
+        with suppress(TimeoutError):
+            await asyncio.wait_for(super().stop(), _STOP_TIMEOUT)
+        if self._process is None:
+            return
+        try:
+            await asyncio.wait_for(self._process.wait(), _STOP_TIMEOUT)
+        except TimeoutError:
+            self._process.kill()
+            await self._process.wait()
 
 
 class PageServer(Server, ABC):
@@ -48,6 +92,10 @@ class PageServer(Server, ABC):
         app.on_response_prepare.append(sealed)
         app.middlewares.append(guarded)
         return app
+
+    async def relay(self, window: web.WebSocketResponse, cockpit: CockpitProcess) -> None:
+        """Pass the input of a window to its cockpit until the window closes."""
+        await self._process_messages(window, cockpit)
 
     async def on_startup(self, app: web.Application) -> None:
         """Print nothing: the address was printed already."""

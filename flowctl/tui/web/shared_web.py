@@ -12,20 +12,19 @@ import os
 import secrets
 import ssl
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from contextlib import suppress
-from dataclasses import dataclass
-from typing import Any
+from dataclasses import dataclass, field, replace
+from functools import partial
 from urllib.parse import urlsplit
 
 import aiohttp_jinja2
 from aiohttp import web
-from textual_serve.app_service import AppService
 from textual_serve.server import to_int
 
 from flowctl.errors import Denied, FlowError, Misconfigured, NotFound
-from flowctl.services.control import Control
-from flowctl.tui.web.browser_login import Login, with_password, with_token
-from flowctl.tui.web.page_server import Handler, PageServer, listen
+from flowctl.model.cluster.access import DAEMONS
+from flowctl.services.access import accounts, tokens
+from flowctl.services.control import Control, check_servers, open_control
+from flowctl.tui.web.page_server import CockpitProcess, Handler, PageServer, listen
 
 MOST_WINDOWS = 30
 """Cockpits that run at the same time; each needs about 100 MB."""
@@ -34,8 +33,10 @@ _DELAY = 0.5
 """Seconds until the answer to a wrong password."""
 _CHECKED = 2.0
 """Seconds between checks of the tokens in use."""
-_PATIENCE = 5.0
-"""Seconds that a cockpit has to end."""
+VARIABLE = "FLOWCTL_TOKEN"
+"""The environment variable with the token of a cockpit."""
+_LOGIN_TIMEOUT = 5.0
+"""Seconds until the broker counts as unreachable."""
 _COOKIE = "flowctl-session"
 
 
@@ -51,38 +52,48 @@ class Options:
     """Whether a proxy adds TLS."""
 
 
-class Cockpit(AppService):
-    """The process of a cockpit, and its connection to a window."""
+@dataclass(eq=False)
+class Login:
+    """A browser whose user has shown a valid token or password."""
 
-    def __init__(self, words: Sequence[str], environment: Mapping[str, str], **more: Any) -> None:
-        super().__init__(words[0], **more)
-        self._words, self._environment = words, environment
+    name: str
+    environment: Mapping[str, str]
+    """What the cockpits of this user need to connect."""
+    check: Callable[[], object]
+    """Raises `Denied` or `NotFound` if the token or the account is no longer valid; blocks."""
+    windows: set[web.WebSocketResponse] = field(default_factory=set)
+    was_opened: bool = False
 
-    def _build_environment(self, width: int = 80, height: int = 24) -> dict[str, str]:
-        return {**super()._build_environment(width, height), **self._environment}
 
-    async def _open_app_process(
-        self, width: int = 80, height: int = 24
-    ) -> asyncio.subprocess.Process:
-        pipe = asyncio.subprocess.PIPE
-        self._process = process = await asyncio.create_subprocess_exec(
-            *self._words, stdin=pipe, stdout=pipe, stderr=pipe,
-            env=self._build_environment(width, height),
-        )  # fmt: skip
-        self._stdin = process.stdin
-        return process
+def _token_login(control: Control, secret: str) -> Login:
+    """Log a user in with a token.
 
-    async def stop(self) -> None:
-        """End the process; kill it if it does not end in time."""
-        with suppress(TimeoutError):
-            await asyncio.wait_for(super().stop(), _PATIENCE)
-        if self._process is None:
-            return
-        try:
-            await asyncio.wait_for(self._process.wait(), _PATIENCE)
-        except TimeoutError:
-            self._process.kill()
-            await self._process.wait()
+    Raises:
+        Denied: the token is not valid.
+    """
+    check = partial(tokens.check, control, secret)
+    return Login(check().name, {VARIABLE: secret}, check)
+
+
+def _password_login(control: Control, name: str, password: str) -> Login:
+    """Log a user in with an account; both servers check the password.
+
+    Raises:
+        Denied: there is no such account, or it has another password.
+    """
+    check = partial(accounts.find, control, name)
+    try:
+        account = check()
+        context = accounts.context_of(control, account, password)
+        settings = replace(control.settings, state=context.state, broker=context.broker)
+        with open_control(settings, name="flowctl ui", patience=_LOGIN_TIMEOUT) as own:
+            check_servers(own)
+    except (Denied, NotFound) as error:
+        raise Denied("wrong name or password") from error
+    if account.role in DAEMONS:
+        raise Denied(f"{name} is an account of a daemon")
+    urls = {"FLOWCTL_STATE": context.state, "FLOWCTL_BROKER": context.broker}
+    return Login(name, {**urls, "FLOWCTL_NETWORK": context.network}, check)
 
 
 class SharedServer(PageServer):
@@ -135,7 +146,7 @@ class SharedServer(PageServer):
         words = [*self._words, *(["--reopened"] if login.was_opened else [])]
         login.was_opened = True
         login.windows.add(window)
-        cockpit = Cockpit(
+        cockpit = CockpitProcess(
             words, login.environment, write_bytes=window.send_bytes, write_str=window.send_str,
             close=window.close, download_manager=self.download_manager,
         )  # fmt: skip
@@ -145,7 +156,7 @@ class SharedServer(PageServer):
                 to_int(request.query.get(name, ""), 80) for name in ("width", "height")
             )
             await cockpit.start(width, height)
-            await self._process_messages(window, cockpit)
+            await self.relay(window, cockpit)
         finally:
             login.windows.discard(window)
             await cockpit.stop()
@@ -178,8 +189,8 @@ class SharedServer(PageServer):
 
     def _checked(self, given: Mapping[str, str]) -> Login:
         if name := given.get("name", ""):
-            return with_password(self._control, name, given.get("password", ""))
-        return with_token(self._control, given.get("token", ""))
+            return _password_login(self._control, name, given.get("password", ""))
+        return _token_login(self._control, given.get("token", ""))
 
     async def _log_out(self, request: web.Request) -> web.StreamResponse:
         await self._end(request["login"])

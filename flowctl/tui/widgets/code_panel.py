@@ -4,17 +4,29 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
+from functools import lru_cache
 from itertools import groupby
 from operator import itemgetter
 
-from flowctl.render.basics.lines import Line, line
+from flowctl.render.basics.lines import Line, Span, line
 from flowctl.render.basics.tones import Tone
-from flowctl.tui.widgets.code_highlighting import highlighted
 from flowctl.tui.widgets.panels import Panel
 from flowctl.tui.widgets.prompt import InputText
 
 _INDENT = "    "
 _LAST_OF_BLOCK = re.compile(r"\s*(return|raise|pass|break|continue)\b")
+_TONES = {
+    "Token.Keyword": Tone.STRONG,
+    "Token.Operator.Word": Tone.STRONG,
+    "Token.Literal.String": Tone.GOOD,
+    "Token.Comment": Tone.DIM,
+    "Token.Name.Function": Tone.NAME,
+    "Token.Name.Class": Tone.NAME,
+    "Token.Name.Decorator": Tone.NOTE,
+    "Token.Error": Tone.BAD,
+}
+"""The tone of each type of token, with its subtypes."""
+_BEGINNINGS = ("def ", "async def ", "class ", "@")
 _LEAST = 8
 """Minimum number of lines that are shown."""
 
@@ -125,3 +137,35 @@ def _shown(row: Line, left: int, cursor: int | None) -> Line:
 
 
 _STEPS = {"up": -1, "down": 1, "pageup": -10, "pagedown": 10}
+
+
+def highlighted(rows: list[str]) -> list[Line]:
+    """Return the lines of Python code with tones.
+
+    Each function or class is analysed separately and only if it changed, so that typing in long code stays fast.
+    """
+    starts = [
+        number
+        for number, row in enumerate(rows)
+        if number and row.startswith(_BEGINNINGS) and not rows[number - 1].startswith("@")
+    ]
+    ends = zip([0, *starts], [*starts, len(rows)], strict=True)
+    return [found for first, last in ends for found in _lines("\n".join(rows[first:last]))]
+
+
+@lru_cache(maxsize=1024)
+def _lines(code: str) -> tuple[Line, ...]:
+    from pygments.lexers.python import PythonLexer  # type: ignore[import-untyped]  # loads slowly
+
+    rows: list[list[Span]] = [[]]
+    for _, token, text in PythonLexer().get_tokens_unprocessed(code):
+        tone = _tone(str(token))
+        first, *others = text.split("\n")
+        rows[-1].append(Span(first, tone))
+        rows += [[Span(other, tone)] for other in others]
+    return tuple(Line(tuple(span for span in row if span.text)) for row in rows)
+
+
+@lru_cache
+def _tone(token: str) -> Tone:
+    return next((tone for name, tone in _TONES.items() if token.startswith(name)), Tone.PLAIN)

@@ -1,0 +1,111 @@
+"""The only module that uses private parts of Textual, each where Textual has no public way.
+
+`tests/tui/test_tui_textual_internals.py` fails if a release of Textual changes them.
+"""
+# ruff: noqa: SLF001
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterable
+from typing import Any
+
+from rich.console import Console
+from rich.control import Control
+from rich.segment import Segment
+from textual import events
+from textual._compositor import ChopsUpdate, Compositor
+from textual._styles_cache import StylesCache
+from textual._xterm_parser import XTermParser
+from textual.driver import Driver
+from textual.screen import Screen
+
+ESCAPE = "\x1b"
+_LONGER = "[O" + ESCAPE
+"""Characters after Esc that begin longer sequences, such as those of the arrow keys."""
+_ONE_KEY = "\t\x7f"
+"""Characters that form one key with Esc: Shift+Tab on the Linux console, and Alt+Backspace."""
+
+
+class Changes(ChopsUpdate):
+    """An update of parts of lines."""
+
+    def render_segments(self, console: Console) -> str:
+        """Return the text to send."""
+        sent: list[str] = []
+        for y, first, last in self.spans:
+            for end, (x, strip) in zip(self.chop_ends[y], self.chops[y].items(), strict=False):
+                start, stop = max(x, first), min(end, last)
+                if strip is None or start >= stop:
+                    continue
+                part = strip if (start, stop) == (x, end) else strip.crop(start - x, stop - x)
+                sent += [Control.move_to(start, y).segment.text, part.render(console)]
+        return "".join(sent)
+
+
+class PartialCompositor(Compositor):
+    """Sends a changed line from its first changed cell; Textual sends it from its beginning."""
+
+    def render_partial_update(self) -> ChopsUpdate | None:
+        """Return the update of the changed cells."""
+        update = super().render_partial_update()
+        if update is None:
+            return None
+        return Changes(update.chops, update.spans, update.chop_ends)
+
+
+def use_partial_compositor(screen: Screen[Any]) -> None:
+    """Make a screen send only changed cells."""
+    screen._compositor = PartialCompositor()
+
+
+def cells(screen: Screen[Any]) -> list[list[Segment]]:
+    """Return the content of a screen as a list of segments per line."""
+    return [list(strip) for strip in screen._compositor.render_strips()]
+
+
+def update_layout(screen: Screen[Any]) -> None:
+    """Compute the layout now instead of with the next repaint."""
+    screen._refresh_layout()
+
+
+def clear_style_caches() -> None:
+    """Free the cached content of removed widgets; Textual keeps that of the last thousand."""
+    StylesCache.get_inner_outer.cache_clear()
+
+
+def after_escape(sequence: str) -> str:
+    r"""Return the key that was pressed after Esc; empty if the sequence is a single key.
+
+    >>> after_escape("\x1b5"), after_escape("\x1b["), after_escape("\x1b[A"), after_escape("5")
+    ('5', '', '', '')
+    """
+    if len(sequence) != 2 or sequence[0] != ESCAPE or sequence[1] in _LONGER + _ONE_KEY:
+        return ""
+    return sequence[1]
+
+
+class Keyboard(XTermParser):
+    """Corrects how Textual reads Esc and Enter.
+
+    A terminal sends Esc and then 5 as the same two characters as Alt+5. If they arrive together, as over a
+    slow connection or in tmux, Textual reads them as one key, and Esc is lost. No action uses Alt, so here
+    they are always two keys.
+
+    Before the cockpit controls the terminal, the kernel converts the carriage return of Enter to a line feed.
+    Textual reads that as Ctrl+J, so commands typed early would not run.
+    """
+
+    def _sequence_to_key_events(self, sequence: str, alt: bool = False) -> Iterable[events.Key]:
+        key = sequence if alt else after_escape(sequence)
+        if key:
+            yield events.Key("escape", ESCAPE)
+        pressed = key or sequence
+        yield from super()._sequence_to_key_events("\r" if pressed == "\n" else pressed)
+
+
+def use_keyboard(driver: type[Driver]) -> None:
+    """Make a driver use `Keyboard`; ignore drivers that read no terminal."""
+    module: Any = sys.modules[driver.__module__]
+    if hasattr(module, "XTermParser"):
+        module.XTermParser = Keyboard
