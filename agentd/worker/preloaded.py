@@ -20,7 +20,7 @@ import sys
 import threading
 from collections.abc import Sequence
 from contextlib import ExitStack
-from functools import cache, partial
+from functools import partial
 from importlib import import_module
 from pathlib import Path
 from typing import NoReturn
@@ -34,6 +34,7 @@ from flowctl import decoding
 from flowctl.config.settings import Settings, load
 from flowctl.process.hardening import hide
 from flowctl.services.control import Control, open_control
+from flowctl.system import procfs
 
 _WORKER = (sys.executable, "-m", "agentd.worker")
 
@@ -134,17 +135,11 @@ def _exit(status: int) -> NoReturn:
 
 def _show_arguments(words: Sequence[str]) -> None:
     """Replace the arguments that other processes see: agents recognise their workers by them."""
-    start, end = _argument_space()
+    start, end = procfs.own_argument_space()
     text = b"\0".join(word.encode() for word in words)
     if len(text) >= end - start:
         raise OSError(f"no room for the arguments of a worker: {len(text)} bytes")
     ctypes.memmove(start, text.ljust(end - start, b"\0"), end - start)
-
-
-@cache
-def _argument_space() -> tuple[int, int]:
-    fields = Path("/proc/self/stat").read_text().rpartition(")")[2].split()
-    return int(fields[45]), int(fields[46])
 
 
 if __name__ == "__main__":

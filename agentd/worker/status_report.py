@@ -10,11 +10,11 @@ from pathlib import Path
 import msgspec
 
 from agentd.machine.inputs import WorkerReport
-from agentd.system.files import write_atomically
 from agentd.worker.call.status_file import notify_agent
 from agentd.worker.executors.pool import Pool
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import Desired, WorkerStatus
+from flowctl.system.files import write_atomically
 
 log = logging.getLogger(__name__)
 

@@ -11,6 +11,8 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
+from flowctl.system import procfs
+
 log = logging.getLogger(__name__)
 
 _ROOT = "/sys/fs/cgroup"
@@ -76,7 +78,7 @@ def limit_memory(pid: int, limit: int) -> MemoryGroup | None:
 def remove_unused(parent: Path) -> None:
     """Remove the groups of executors that have ended, also those left by killed workers."""
     for folder in parent.glob(f"{_PREFIX}*"):
-        if not Path("/proc", folder.name.removeprefix(_PREFIX)).exists():
+        if not procfs.exists(folder.name.removeprefix(_PREFIX)):
             with suppress(OSError):  # a descendant still runs, or another worker removed it
                 folder.rmdir()
 
@@ -84,8 +86,7 @@ def remove_unused(parent: Path) -> None:
 def _delegated() -> Path | None:
     """Return the group in which systemd lets this process create others."""
     with suppress(OSError):
-        own = Path("/proc/self/cgroup").read_text().rpartition("0::")[2].strip()
-        parent = Path(_ROOT + own).parent
+        parent = Path(_ROOT + procfs.control_groups().get("", "")).parent
         if os.getxattr(parent, "user.delegate") == b"1":
             return parent
     return None

@@ -17,11 +17,11 @@ import msgspec
 
 from agentd.provisioning import codefiles
 from agentd.provisioning.codefiles import CodeFiles, LoadedRecord
-from agentd.system.files import write_atomically
 from agentd.worker.executors.pool import Pool
 from flowctl.clock import Clock
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Processor
+from flowctl.system.files import write_atomically
 from flowctl.text.formatting import first_of
 
 log = logging.getLogger(__name__)

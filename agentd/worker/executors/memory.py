@@ -8,17 +8,15 @@ cached files do not count, since the kernel can reclaim them.
 from __future__ import annotations
 
 import time
-from contextlib import suppress
-from pathlib import Path
 from typing import Protocol
 
-from agentd.system.linux import children
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.executors.cgroups import limit_memory
 from agentd.worker.executors.outcomes import crashed
 from flowctl.clock import Clock
 from flowctl.model.calls.messages import Failure
+from flowctl.system import procfs
 from flowctl.text.formatting import size
 
 _MAX_FILL_RATE = 10 << 30
@@ -115,17 +113,8 @@ def used_by(pid: int, limit: int) -> int:
     """
     family = [pid]
     for member in family:  # grows during the iteration
-        family += children(member)
-    used = sum(_sum(member, "status", b"RssAnon:", b"RssShmem:") for member in family)
+        family += procfs.children(member)
+    used = sum(map(procfs.memory, family))
     if used > limit:
-        shares = [_sum(member, "smaps_rollup", b"Pss_Anon:", b"Pss_Shmem:") for member in family]
-        used = sum(shares) or used
+        used = sum(procfs.memory(member, is_proportional=True) for member in family) or used
     return used
-
-
-def _sum(pid: int, file: str, *names: bytes) -> int:
-    """Return the sum of some lines of a file below /proc, in bytes."""
-    with suppress(OSError):
-        lines = Path(f"/proc/{pid}/{file}").read_bytes().splitlines()
-        return sum(int(line.split()[1]) << 10 for line in lines if line.startswith(names))
-    return 0

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import gzip
-import os
 import signal
 import sys
-import tempfile
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Annotated, BinaryIO
 
@@ -23,6 +21,7 @@ from flowctl.errors import InvalidInput
 from flowctl.render.cluster import backups as view
 from flowctl.services.control import open_control
 from flowctl.services.maintenance import backups, missing_credentials
+from flowctl.system.files import open_atomically
 from flowctl.text import texts
 from flowctl.text.formatting import plural, size
 
@@ -81,19 +80,8 @@ def _output(file: str) -> Iterator[BinaryIO]:
     if target.exists() and not target.is_file():
         raise InvalidInput(f"cannot write {file}: not a regular file", remedy="name a file, or -")
     try:
-        # A name of its own: a second backup to the same file must not delete this one.
-        number, name = tempfile.mkstemp(".partial", f"{target.name}.", target.parent)
-        partial = Path(name)
-        try:
-            with os.fdopen(number, "wb") as stream:
-                yield stream
-                stream.flush()
-                os.fsync(stream.fileno())
-            partial.rename(target)
-        except BaseException:
-            with suppress(OSError):
-                partial.unlink()
-            raise
+        with open_atomically(target) as stream:
+            yield stream
     except OSError as error:
         raise InvalidInput(f"cannot write {file}: {error.strerror}") from error
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from flowctl.model.calls.calls import Call
 from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import CallRecords
@@ -11,7 +12,7 @@ from flowctl.render.basics.lines import Line, line
 from flowctl.render.basics.message_bodies import pretty
 from flowctl.render.basics.tones import Tone, tone_of
 from flowctl.render.calls.call_tables import body_text, failure_text
-from flowctl.render.calls.traces import Branch, branches
+from flowctl.render.calls.traces import branches
 from flowctl.text.formatting import duration, printable
 from flowctl.text.terminal_text import settled
 
@@ -32,21 +33,16 @@ def call_tree(calls: Sequence[CallRecords]) -> list[Line]:
     senders = {records.call.parent for records in calls}
     found = []
     for branch in branches([records.call for records in calls]):
-        before = "".join("│  " if rail else "   " for rail in branch.rails)
-        knee = "" if not branch.depth else "└─ " if branch.last else "├─ "
-        found.append(_head(f"{before}{knee}", branch))
-        if branch.depth:
-            before += "   " if branch.last else "│  "
-        before += "│  " if branch.call.id in senders else "   "
+        found.append(_head(branch.rails(), branch.item))
+        before = branch.rails_below(has_children=branch.item.id in senders)
         found += [
             Line((*line((before, Tone.DIM)).spans, *row.spans))
-            for row in _values(known[branch.call.id])
+            for row in _values(known[branch.item.id])
         ]
     return found
 
 
-def _head(before: str, branch: Branch) -> Line:
-    call = branch.call
+def _head(before: str, call: Call) -> Line:
     status = call.status.value
     took = "" if call.duration is None else f"  {duration(call.duration)}"
     attempt = f"  attempt {call.attempt}" if call.attempt > 1 else ""
