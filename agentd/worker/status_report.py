@@ -10,11 +10,11 @@ from pathlib import Path
 import msgspec
 
 from agentd.machine.inputs import WorkerReport
-from agentd.system.files import write_atomically
 from agentd.worker.call.status_file import notify_agent
 from agentd.worker.executors.pool import Pool
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import Desired, WorkerStatus
+from flowctl.system.files import write_atomically
 
 log = logging.getLogger(__name__)
 
@@ -48,7 +48,7 @@ def snapshot(
     return WorkerSnapshot(
         serving=len(pool.serving()),
         busy=len(pool.working()),
-        pids=tuple(executor.pid for executor in pool),
+        pids=tuple(executor.process.pid for executor in pool),
         is_draining=is_draining,
         is_paused=is_paused(assignment),
         waits_for_gpus=pool.is_waiting,

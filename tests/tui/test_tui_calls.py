@@ -6,6 +6,7 @@ import pytest
 
 from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import replays
 from flowctl.services.queues import queues
@@ -37,9 +38,9 @@ def ran(home: Home) -> Home:
         call(SECOND, "store.do", 3, 6, 7, parent=FIRST, plug="parse.do-store.do"),
         call(THIRD, "mail.do", 3, 4, 8, parent=FIRST, status=CallStatus.FAILED, failure=failure),
     ]
-    batch[0].given = keep("application/json", b'{"order": 17}')
-    batch[2].given = keep("application/json", b'{"to": ""}')
-    home.control.store.traffic.commit(batch)
+    batch[0].given = keep(Value(b'{"order": 17}'))
+    batch[2].given = keep(Value(b'{"to": ""}'))
+    home.control.store.traffic.recorder.commit(batch)
     flows = home.control.store.flows
     queues.declare(home.control, queues.specs_of(flows.sockets(), flows.plugs()))
     return home
@@ -129,7 +130,7 @@ def test_a_run_is_a_waterfall_and_follows_what_runs(ran: Home) -> None:
         await screen.press("t")
         await screen.until_says("─ waiting")
         now = ran.clock.now()
-        ran.control.store.traffic.commit(
+        ran.control.store.traffic.recorder.commit(
             [stores.finished(
                 f"{0xD4:032x}", network="shop", run_id=RUN, socket="mail.do", parent=SECOND,
                 status=CallStatus.RUNNING, sent_at=now, received_at=now, started_at=now,
@@ -145,7 +146,7 @@ def test_a_run_is_a_waterfall_and_follows_what_runs(ran: Home) -> None:
 
 def test_older_calls_are_read_where_one_goes_or_filters_that_far(home: Home) -> None:
     now = home.clock.now()
-    home.control.store.traffic.commit(
+    home.control.store.traffic.recorder.commit(
         [
             stores.finished(
                 f"{n:032x}", network="shop", socket="store.do" if n else "mail.do", duration=1.0,

@@ -3,31 +3,46 @@
 from __future__ import annotations
 
 from datetime import datetime
+from enum import Enum, auto
+from typing import Annotated
 
 from msgspec import Struct
 
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.timing import WorkerTimes
+from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
 
 
-class Call(Struct, frozen=True):
-    """The record of one execution of a socket."""
+class Trait(Enum):
+    """A property of a field of `Call`."""
 
-    id: CallId
-    run_id: RunId
-    parent: str
+    FROM_MESSAGE = auto()
+    """Its value is the attribute of the same name of the message."""
+    FREE_TEXT = auto()
+    """Characters that a database cannot store are replaced."""
+
+
+class Call(Struct, frozen=True):
+    """The record of one execution of a socket.
+
+    Each field is a column of the table `call`; a new one needs a default and a migration.
+    """
+
+    id: Annotated[CallId, Trait.FROM_MESSAGE]
+    run_id: Annotated[RunId, Trait.FROM_MESSAGE]
+    parent: Annotated[str, Trait.FROM_MESSAGE]
     network: str
     socket: str
     """`processor.socket`."""
-    plug: str
-    argument: str
+    plug: Annotated[str, Trait.FROM_MESSAGE]
+    argument: Annotated[str, Trait.FROM_MESSAGE]
     status: CallStatus
-    attempt: int
+    attempt: Annotated[int, Trait.FROM_MESSAGE]
     worker: str
     agent: str
-    sent_at: datetime | None
+    sent_at: Annotated[datetime | None, Trait.FROM_MESSAGE]
     received_at: datetime | None
     started_at: datetime | None
     finished_at: datetime | None
@@ -36,11 +51,11 @@ class Call(Struct, frozen=True):
     outputs: int
     """Number of messages that it sent."""
     failure: Failure | None = None
-    output: str = ""
+    output: Annotated[str, Trait.FREE_TEXT] = ""
     """Output of the function, truncated; empty in listings."""
     size: int = 0
     """Size of the result in bytes."""
-    replays: str = ""
+    replays: Annotated[str, Trait.FROM_MESSAGE] = ""
     """The call that this one repeated."""
 
     @property
@@ -50,12 +65,10 @@ class Call(Struct, frozen=True):
         return has_ended and not self.worker and self.started_at is None
 
 
-class Result(Struct, frozen=True, kw_only=True):
+class Result(Value, frozen=True, kw_only=True):
     """The result of a call."""
 
     call_id: CallId
-    content_type: str
-    body: bytes
 
 
 class Answer(Struct, frozen=True, kw_only=True):
@@ -66,9 +79,8 @@ class Answer(Struct, frozen=True, kw_only=True):
     """`processor.socket`."""
     status: CallStatus
     failure: Failure | None = None
-    content_type: str = "application/json"
-    body: bytes | None = None
-    """The result; None if there is none, or if only the record contains it."""
+    result: Value | None = None
+    """None if there is none, or if only the record contains it."""
     times: WorkerTimes | None = None
     """Set if the sender requested it."""
 

@@ -6,10 +6,11 @@ from datetime import datetime
 
 from msgspec import Struct
 
-from flowctl.model.calls.calls import Call, Event
+from flowctl.model.calls.calls import Answer, Call, Event
 from flowctl.model.calls.canvas import Launch
 from flowctl.model.calls.inputs import StoredInput
 from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
 
@@ -18,8 +19,7 @@ class Finished(Struct, kw_only=True):
     """The commit of one delivery: the record of the call, its result and the messages it sends."""
 
     call: Call
-    result: bytes | None = None
-    content_type: str = "application/json"
+    result: Value | None = None
     outgoing: tuple[Outgoing, ...] = ()
     events: tuple[Event, ...] = ()
     given: StoredInput = StoredInput()
@@ -34,6 +34,17 @@ class Finished(Struct, kw_only=True):
     """The canvas that starts with this call."""
     record: bool = True
     """False if `track` excludes this call: only its outbox is stored."""
+
+
+class Committed(Struct):
+    """What a commit has recorded, and what is to be sent beside the outputs of its calls."""
+
+    won: set[CallId]
+    """The calls whose outcome on record is the one in this commit."""
+    next_steps: dict[CallId, tuple[Outgoing, ...]] = {}
+    """The messages that canvases send, by the call that causes them; they are in the outbox."""
+    answers: list[tuple[Message, Answer]] = []
+    """Replies to senders that wait for a canvas."""
 
 
 class Claim(Struct, frozen=True, kw_only=True):

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import CallRecords
 from flowctl.render.basics.lines import Line, line
 from flowctl.render.basics.message_bodies import pretty
 from flowctl.render.basics.tones import Tone, tone_of
 from flowctl.render.calls.call_tables import body_text, failure_text
-from flowctl.render.calls.traces import Branch, branches
+from flowctl.render.calls.traces import branches
 from flowctl.text.formatting import duration, printable
 from flowctl.text.terminal_text import settled
 
@@ -31,21 +33,16 @@ def call_tree(calls: Sequence[CallRecords]) -> list[Line]:
     senders = {records.call.parent for records in calls}
     found = []
     for branch in branches([records.call for records in calls]):
-        before = "".join("│  " if rail else "   " for rail in branch.rails)
-        knee = "" if not branch.depth else "└─ " if branch.last else "├─ "
-        found.append(_head(f"{before}{knee}", branch))
-        if branch.depth:
-            before += "   " if branch.last else "│  "
-        before += "│  " if branch.call.id in senders else "   "
+        found.append(_head(branch.rails(), branch.item))
+        before = branch.rails_below(has_children=branch.item.id in senders)
         found += [
             Line((*line((before, Tone.DIM)).spans, *row.spans))
-            for row in _values(known[branch.call.id])
+            for row in _values(known[branch.item.id])
         ]
     return found
 
 
-def _head(before: str, branch: Branch) -> Line:
-    call = branch.call
+def _head(before: str, call: Call) -> Line:
     status = call.status.value
     took = "" if call.duration is None else f"  {duration(call.duration)}"
     attempt = f"  attempt {call.attempt}" if call.attempt > 1 else ""
@@ -60,7 +57,7 @@ def _values(records: CallRecords) -> Iterator[Line]:
     """Yield the lines below a call."""
     call, given, result = records.call, records.given, records.result
     if given:
-        yield from _titled("input", _text(given.body, given.content_type))
+        yield from _titled("input", _text(given))
     if call.output:
         yield from _titled("output", [printable(row) for row in settled(call.output).splitlines()])
     if call.failure:
@@ -68,13 +65,13 @@ def _values(records: CallRecords) -> Iterator[Line]:
         tone = Tone.BAD if call.status is CallStatus.FAILED else Tone.DIM
         yield from _titled("failure", [printable(row) for row in trace], tone)
     elif result and call.status is CallStatus.FINISHED:
-        yield from _titled("result", _text(result.body, result.content_type))
+        yield from _titled("result", _text(result))
 
 
-def _text(body: bytes, content_type: str) -> list[str]:
-    if len(body) > _WIDE or b"\n" in body:
-        return pretty(body, content_type).splitlines()
-    return [body_text(content_type, body, _WIDE)]
+def _text(value: Value) -> list[str]:
+    if len(value.body) > _WIDE or b"\n" in value.body:
+        return pretty(value).splitlines()
+    return [body_text(value, _WIDE)]
 
 
 def _titled(title: str, rows: Sequence[str], tone: Tone = Tone.PLAIN) -> Iterator[Line]:

@@ -24,10 +24,10 @@ def on_record(control: Control, ended: Call) -> Answer:
     if ended.status in (CallStatus.FAILED, CallStatus.CANCELLED):
         return answer
     try:
-        found = control.store.traffic.result(ended.id)
+        found = control.store.traffic.calls.result(ended.id)
     except NotFound as error:
         raise _explained(control, ended, error) from error
-    return replace(answer, content_type=found.content_type, body=found.body)
+    return replace(answer, result=found)
 
 
 def _explained(control: Control, call: Call, missing: NotFound) -> NotFound:
@@ -54,9 +54,8 @@ def outcomes(control: Control, ids: Sequence[CallId]) -> dict[CallId, Answer]:
             socket=call.socket,
             status=call.status,
             failure=call.failure,
-            content_type=found.content_type if found else calls.JSON,
-            body=found.body if found else None,
+            result=found,
         )
-        for call, found in control.store.traffic.outcomes(ids)
+        for call, found in control.store.traffic.calls.outcomes(ids)
         if calls.is_outcome(call) and (found or call.status is not CallStatus.FINISHED)
     }

@@ -9,13 +9,14 @@ from msgspec.structs import replace
 
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.messages import SendOptions
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.schedule import Catchup, Overlap, Schedule
 from flowctl.model.states import Desired
 from flowctl.model.summaries import ScheduleRow
 from flowctl.planning.schedule import due_text, next_due
-from flowctl.services.calls import calls, publishing
+from flowctl.services.calls import calls
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from flowctl.services.object_names import scope
@@ -128,20 +129,18 @@ def fire(control: Control, address: str) -> CallId:
     found = scheduled_socket(control, address)
     assert found.spec.schedule is not None
     payload = calls.json_payload(found.spec.schedule.payload)
-    (message,) = calls.messages(control, found, [payload])
     due = due_text(found.spec.schedule, control.clock.now())
-    publishing.publish(control, found, [replace(message, due=due)])
-    return message.id
+    return calls.send(control, found, [payload], SendOptions(due=due))[0]
 
 
 def due_of(control: Control, call: Call) -> str:
     """Return the due time that a recorded call had, as for `Message.due`; empty if no schedule started it."""
     with suppress(NotFound):
         while (fired := control.store.scheduling.fire_of(call.run_id)) is None:
-            first = control.store.traffic.call(call.run_id)
+            first = control.store.traffic.calls.get(call.run_id)
             if not first.replays:
                 return ""
-            call = control.store.traffic.call(first.replays)
+            call = control.store.traffic.calls.get(first.replays)
         socket = sockets.find(control, fired.socket.replace(".", "/", 1))
         return due_text(socket.spec.schedule or Schedule(), fired.due_at)
     return ""

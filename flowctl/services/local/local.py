@@ -22,7 +22,7 @@ from typing import IO
 from msgspec.structs import replace
 
 from flowctl.errors import FlowError, Refused, TimedOut
-from flowctl.model.calls.messages import Message, Outgoing, Payload
+from flowctl.model.calls.messages import Message, Outgoing, Payload, SendOptions
 from flowctl.model.ids import CallId, RunId, new_id
 from flowctl.model.local_run import Ending, LocalRunOrder, SocketInputs, read, write
 from flowctl.model.networks.flow import NetworkSpec
@@ -32,6 +32,7 @@ from flowctl.services.control import Control
 from flowctl.services.local import run_recipe
 from flowctl.services.local.run_recipe import RunResults
 from flowctl.services.networks import recipes, sockets
+from flowctl.system.polling import poll
 
 _STDERR = 2
 _POLL = 0.1
@@ -85,7 +86,7 @@ def execute(
     ending = _serve(control, order, timeout, capture)
     if ending.trouble:
         raise Refused(ending.trouble, remedy=ending.remedy)
-    count = control.store.traffic.run_count(run_id)
+    count = control.store.traffic.calls.run_count(run_id)
     seconds = control.clock.monotonic() - began
     return run_recipe.harvest(control, recipe.spec, run_id, count, seconds, given), ending
 
@@ -105,15 +106,15 @@ def _begin(
         socket = sockets.find(control, f"{spec.name}/{feed.socket}")
         around = replays.scatters(control, socket) if is_trial else ()
         schedule = socket.spec.schedule
+        due = due_text(schedule, control.clock.now()) if schedule else ""
+        options = SendOptions(run_id=run_id, due=due)
         for payload in feed.payloads:
-            message = Message(
-                id=CallId(new_id()),
-                run_id=run_id,
-                body=payload.body,
-                content_type=payload.content_type,
-                argument=payload.argument,
+            message = Message.first(
+                CallId(new_id()),
+                payload,
+                options,
                 sent_at=control.clock.now(),
-                due=due_text(schedule, control.clock.now()) if schedule else "",
+                argument=payload.argument,
             )
             message = replays.in_single_scatters(message, around)
             found.append(Outgoing(queue=socket.queue, message=message))
@@ -198,17 +199,17 @@ def _watch(
     It empties its file when the code is loaded: packages may have to be installed before.
     """
     deadline = inf
-    while process.poll() is None:
+    for _ in poll(_POLL, stop=capture.cancelled):
+        if process.poll() is not None:
+            return ""
         if timeout and deadline == inf and not file.stat().st_size:
             deadline = control.clock.monotonic() + timeout + _GRACE
-        if capture.cancelled.wait(_POLL):
-            return "cancelled"
         capture.follow()
         if control.clock.monotonic() > deadline:
             return _late(timeout)
         if os.fstat(printed.fileno()).st_size > _MOST_PRINTED:
             return f"stopped because its functions printed more than {_MOST_PRINTED >> 20} MiB"
-    return ""
+    return "cancelled"
 
 
 def _late(timeout: float) -> str:

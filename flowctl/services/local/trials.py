@@ -15,8 +15,8 @@ from msgspec.structs import replace
 from flowctl.errors import StateDenied
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.inputs import Input
 from flowctl.model.calls.messages import Payload
+from flowctl.model.calls.values import Value
 from flowctl.model.ids import RunId, new_id
 from flowctl.model.local_run import SocketInputs, Trial
 from flowctl.model.networks.flow import NetworkSpec, Track
@@ -98,10 +98,10 @@ def _records(
     """
     before = {(records.call.id, records.call.status): records for records in known}
     found = []
-    for listed in control.store.traffic.run(run_id):
+    for listed in control.store.traffic.calls.run(run_id):
         records = before.get((listed.id, listed.status))
         if records is None:
-            call = control.store.traffic.call(listed.id)
+            call = control.store.traffic.calls.get(listed.id)
             values = queued.payloads(control, call)
             records = CallRecords(call, *values, sent=(), again=(), events=())
         found.append(records)
@@ -120,7 +120,7 @@ def input_of(control: Control, name: str) -> SocketInputs:
     return SocketInputs(socket=found.call.socket, payloads=(_payload(found.call, given),))
 
 
-def _payload(call: Call, given: Input) -> Payload:
+def _payload(call: Call, given: Value) -> Payload:
     """Return the input of a call; that of a recorded join contains all arguments."""
     is_waiting = call.received_at is None
     argument = call.argument if is_waiting else ""
@@ -160,7 +160,7 @@ def _recorded(control: Control, network: str, socket: str) -> list[KnownInput]:
     found = []
     for call in calls.page(control, wanted)[0]:
         with suppress(StateDenied):  # an account may not be allowed to read payloads
-            if given := control.store.traffic.input(call.id):
+            if given := control.store.traffic.calls.input(call.id):
                 payload = _payload(call, given)
                 found.append(KnownInput(id=call.id, status=call.status, payload=payload))
     return found

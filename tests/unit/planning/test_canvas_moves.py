@@ -8,6 +8,7 @@ from collections.abc import Iterable
 import pytest
 
 from flowctl.model.calls.canvas import BOUND, Node, Path, Step, path_text
+from flowctl.model.calls.values import Value
 from flowctl.planning.canvas import (
     Arrive,
     Break,
@@ -15,7 +16,6 @@ from flowctl.planning.canvas import (
     Move,
     Open,
     Send,
-    Value,
     at,
     complete_child,
     complete_list,
