@@ -10,11 +10,13 @@ from flowctl.render.basics.lines import Span
 from flowctl.render.basics.tones import Tone
 from flowctl.render.cluster.overview import items, sifted, summary
 from flowctl.services.monitoring import overview
+from flowctl.tui.commands.navigation import LIMITED, Navigation
+from flowctl.tui.core.actions import Action, Group, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.targets import Target, line
-from flowctl.tui.core.view import View
+from flowctl.tui.core.view import View, moves
 from flowctl.tui.core.view_history import ViewPlace
-from flowctl.tui.views.outline import MOVES, Outline
+from flowctl.tui.views.outline import Outline
 
 
 class OverviewView(View):
@@ -26,7 +28,16 @@ class OverviewView(View):
     scopes = frozenset({"object", "pick", "outline"})
     period = 2.0
     lasting = True
-    actions = MOVES
+
+    @staticmethod
+    def actions() -> tuple[Action, ...]:
+        """Return its actions."""
+        return (
+            *moves("outline", Group.MOVE, "first item", "last item"),
+            Action("outline.next-fault", ("n",), "next problem", Group.MOVE, "outline", handler=on(OverviewView, lambda view: view.do_fault(1))),
+            Action("outline.last-fault", ("N",), "previous problem", Group.MOVE, "outline", handler=on(OverviewView, lambda view: view.do_fault(-1))),
+            Action("outline.limit", ("b",), "bottleneck: show what limits the network", Group.LOOK, "outline", LIMITED, handler=on(Navigation, lambda navigation: navigation.do_limit())),
+        )  # fmt: skip
 
     def __init__(self, place: ViewPlace) -> None:
         super().__init__(place)
