@@ -13,7 +13,6 @@ from functools import partial
 from pathlib import Path
 
 from textual.app import App
-from textual.driver import Driver
 
 from flowctl.clock import Clock, SystemClock
 from flowctl.config.contexts import DEFAULT
@@ -21,19 +20,18 @@ from flowctl.config.settings import Settings, load
 from flowctl.errors import Denied
 from flowctl.model.cluster.access import Role, Token
 from flowctl.services.control import Control, open_control
-from flowctl.tui.commands.navigation_actions import EVERYWHERE, LISTS, OBJECTS, TEXTS
-from flowctl.tui.commands.operations import CHANGES
-from flowctl.tui.core import user_config
-from flowctl.tui.core.actions import Action, Group, Registry
+from flowctl.tui.commands import user_config
+from flowctl.tui.commands.user_config import UserConfig
+from flowctl.tui.core.actions import Registry
 from flowctl.tui.core.background_reads import Opener, ThreadPool
 from flowctl.tui.core.input_history import InputHistory
 from flowctl.tui.core.keymap import Keymap
-from flowctl.tui.core.user_config import UserConfig
 from flowctl.tui.core.view import View
 from flowctl.tui.core.view_history import ViewPlace
 from flowctl.tui.main_screen import MainScreen
+from flowctl.tui.registry import registry
 from flowctl.tui.views import VIEWS
-from flowctl.tui.widgets.keyboard import attach
+from flowctl.tui.widgets.textual_internals import use_keyboard
 from flowctl.tui.widgets.themes import THEMES, choose, is_plain
 
 PATIENCE = 2.0
@@ -67,22 +65,6 @@ class CockpitOptions:
     """What is shown instead of a cluster: an incident report."""
 
 
-def registry() -> Registry:
-    """Return the global actions and those of each view."""
-    made = Registry()
-    made.add(*EVERYWHERE, *LISTS, *OBJECTS, *TEXTS, *CHANGES)
-    for view in VIEWS:
-        if view.key:
-            made.add(
-                Action(
-                    f"view.{view.word}", (view.key,), view.words, Group.VIEWS,
-                    does=f"do_view:{view.word}",
-                )
-            )  # fmt: skip
-        made.add(*view.actions)
-    return made
-
-
 class Cockpit(App[None], inherit_bindings=False):
     """The Textual application."""
 
@@ -104,7 +86,7 @@ class Cockpit(App[None], inherit_bindings=False):
         environ = os.environ if environ is None else environ
         theme = choose(options.theme or settings.theme, environ)
         super().__init__(ansi_color=True)
-        attach(self.driver_class)
+        use_keyboard(self.driver_class)
         self.settings, self.options, self.environ = settings, options, environ
         self.clock = clock or SystemClock()
         self.begun = self.clock.now()
@@ -255,12 +237,6 @@ class Cockpit(App[None], inherit_bindings=False):
         self.screen.refresh(layout=True)
         for widget in self.screen.query("*"):
             widget.refresh()
-
-    def send(self, text: str) -> None:
-        """Write a control sequence to the terminal."""
-        driver: Driver | None = self._driver
-        if driver is not None:
-            driver.write(text)
 
     def interrupted(self) -> None:
         """Handle Ctrl-C: the second within two seconds quits."""
