@@ -89,10 +89,10 @@ def trace_document(values: Sequence[Call], again: Sequence[Call] = ()) -> Docume
         "again": [{"call": call.id, "run": call.run_id, "replays": call.replays} for call in again],
         "calls": [
             {
-                "depth": item.depth,
-                "waited": wait(item.call, sent.get(item.call.id)),
-                **builtin(item.call),
+                "depth": branch.depth,
+                "waited": wait(branch.item, sent.get(branch.item.id)),
+                **builtin(branch.item),
             }
-            for item in branches(values)
+            for branch in branches(values)
         ],
     }
