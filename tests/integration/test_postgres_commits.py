@@ -2,21 +2,32 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import psycopg2
 import pytest
 
-from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.calls import Event
+from flowctl.model.calls.commits import Committed, Finished
+from flowctl.model.calls.inputs import keep
+from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.values import Value
+from flowctl.model.states import CallStatus
+from flowctl.services.maintenance.opened_reports import StoppedClock
+from flowctl.state.calls import commit
+from flowctl.state.db.bulk_sql import delete_rows, insert_new
+from flowctl.state.db.database import Database
 from flowctl.state.db.drivers import Mode
 from flowctl.state.db.postgres_commit import MANY_CALLS
 from flowctl.state.store import Store, open_store
 from tests.canvases import done, launched, pipeline, step
 from tests.servers.postgres import PostgresServer
-from tests.stores import finished, outgoing
+from tests.stores import NOON, empty, finished, outgoing
+from tests.transactions import recorded_transactions
 
 pytestmark = pytest.mark.postgres
 
@@ -28,7 +39,7 @@ def url(postgres_server: PostgresServer) -> str:
 
 @pytest.fixture
 def store(url: str) -> Iterator[Store]:
-    opened = open_store(url)
+    opened = open_store(url, clock=StoppedClock(NOON))
     opened.migrate()
     yield opened
     opened.close()
@@ -37,20 +48,6 @@ def store(url: str) -> Iterator[Store]:
 @pytest.fixture
 def transactions(store: Store) -> list[Mode]:
     return recorded_transactions(store)
-
-
-def recorded_transactions(store: Store) -> list[Mode]:
-    """Return a list of the transactions that are made of several statements, as they begin."""
-    begun: list[Mode] = []
-    driver = store._database.driver
-    begin = driver.begin
-
-    def noted(cursor: Any, mode: Mode) -> str:
-        begun.append(mode)
-        return begin(cursor, mode)
-
-    driver.begin = noted
-    return begun
 
 
 def state_of(store: Store) -> tuple[int, list[str], list[str]]:
@@ -80,9 +77,10 @@ def test_what_is_on_record_takes_the_way_of_many_statements(
     assert state_of(store) == (2, ["c1", "c2"], ["o2"])
 
 
-def execute(url: str, statement: str) -> None:
+def execute(url: str, statement: str) -> int:
     with closing(psycopg2.connect(url)) as connection, connection, connection.cursor() as cursor:
         cursor.execute(statement)
+        return cursor.rowcount
 
 
 DEPENDENTS = {
@@ -130,6 +128,108 @@ def test_a_step_within_a_pipeline_takes_one_statement(
         third.message.id: ()
     }
     assert state_of(store)[2] == []
+
+
+def varied(count: int) -> list[Finished]:
+    """Return outcomes with all that one statement can write."""
+    batch = []
+    for number in range(count):
+        id_, is_failed = f"c{number:03}", number % 2 == 1
+        outcome = finished(
+            id_, outgoing(f"o{number}"), result=None if is_failed else bytes(range(number)),
+            status=CallStatus.FAILED if is_failed else CallStatus.FINISHED,
+            failure=Failure(type="Error", message="it's \0") if is_failed else None,
+            output=f"%s {number}\0", duration=number / 3, sent_at=None,
+        )  # fmt: skip
+        outcome.given = keep(Value(b'{"a": "\\u0000"}'))
+        outcome.events = (Event(id=0, at=NOON, kind="call", object=id_, action="log", note="{}"),)
+        batch.append(outcome)
+    return batch
+
+
+def after_a_call(store: Store, count: int) -> Callable[[], Committed]:
+    earlier = finished("earlier", outgoing("sent"), outgoing("unsent"))
+    store.traffic.recorder.commit([earlier])
+    return lambda: store.traffic.recorder.commit(varied(count), sent=earlier.outgoing[:1])
+
+
+def within_a_pipeline(store: Store) -> Callable[[], Committed]:
+    recorder = store.traffic.recorder
+    (first,) = recorder.commit([launched(pipeline(*[step()] * 4), 5)]).next_steps["root"]
+    (second,) = recorder.commit([done(first)], sent=[first]).next_steps[first.message.id]
+    return lambda: recorder.commit([done(second)], sent=[second])
+
+
+def content(store: Store) -> dict[str, list[Any]]:
+    """Return all rows without the numbers that the server assigns."""
+    tables = store.dump()
+    for table, column in (("call", "seq"), ("event", "id"), ("event", "written_by")):
+        for row in tables[table]:
+            del row[column]
+    return {table: sorted(rows, key=repr) for table, rows in tables.items()}
+
+
+@pytest.mark.parametrize(
+    "prepare",
+    [partial(after_a_call, count=2), partial(after_a_call, count=MANY_CALLS), within_a_pipeline],
+    ids=["procedure", "columns", "canvas"],
+)
+def test_one_statement_writes_the_same_as_a_transaction(
+    store: Store,
+    transactions: list[Mode],
+    monkeypatch: pytest.MonkeyPatch,
+    prepare: Callable[[Store], Callable[[], Committed]],
+) -> None:
+    results = []
+    for limit, expected in ((commit.MAX_ONE_STATEMENT, []), (-1, [Mode.HOT])):
+        monkeypatch.setattr(commit, "MAX_ONE_STATEMENT", limit)
+        empty(store)
+        record = prepare(store)
+        transactions.clear()
+        committed = record()
+        assert transactions == expected
+        results.append((committed, content(store)))
+    assert results[0] == results[1]
+
+
+EVENT = {"at": 0, "kind": "k", "object": "", "action": "", "note": "", "network": "", "run_id": ""}
+FEATURES: dict[str, tuple[Callable[[Database], object], str]] = {
+    "another table": (
+        lambda database: insert_new(database, "counter", ("name", "value"), [("new", 7)]),
+        "SELECT FROM counter WHERE name = 'new'",
+    ),
+    "another column": (
+        lambda database: insert_new(database, "event", (*EVENT, "id"), [(*EVENT.values(), 777)]),
+        "SELECT FROM event WHERE id = 777",
+    ),
+    "an update": (
+        lambda database: database.execute("UPDATE counter SET value = 777"),
+        "SELECT FROM counter WHERE value = 777",
+    ),
+    "a deletion": (
+        lambda database: delete_rows(database, "outbox", ("owner",), [("c000",)]),
+        "SELECT WHERE NOT EXISTS (SELECT FROM outbox WHERE owner = 'c000')",
+    ),
+}
+"""Code that a feature adds to the commit, and a query that returns a row if it has taken effect."""
+
+
+@pytest.mark.parametrize("feature", FEATURES)
+def test_a_new_kind_of_content_takes_a_transaction(
+    url: str, store: Store, transactions: list[Mode], monkeypatch: pytest.MonkeyPatch, feature: str
+) -> None:
+    addition, effect = FEATURES[feature]
+    write_commit = commit.write_commit
+
+    def extended(database: Database, *args: Any, **options: Any) -> Committed:
+        committed = write_commit(database, *args, **options)
+        addition(database)
+        return committed
+
+    monkeypatch.setattr(commit, "write_commit", extended)
+    assert store.traffic.recorder.commit(varied(1)).won == {"c000"}
+    assert transactions == [Mode.HOT]
+    assert execute(url, effect) > 0
 
 
 def test_an_upgrade_replaces_the_procedure(url: str) -> None:

@@ -196,9 +196,9 @@ def _delete_dependents(
 
     Values of a failed or purged call are kept with its record, since its message may return.
     """
-    if isinstance(database, DeferredWrites):
-        return  # the statement checks that these calls have no rows in `DEPENDENT_TABLES`
-    if tables := non_empty(database, DEPENDENT_TABLES):
+    # A single statement writes nothing if one of its calls has a row in these tables.
+    tables = [] if isinstance(database, DeferredWrites) else non_empty(database, DEPENDENT_TABLES)
+    if tables:
         calls = [outcome.call for outcome in (*winners, *untracked)]
         ended = [call.id for call in calls if call.status in TERMINAL]
         may_return = {
