@@ -38,25 +38,25 @@ def test_a_broker_delivers_shows_and_exports_all_fields(broker: Broker, queue: s
 
 
 def test_outbox_timers_and_joins_store_all_fields(store: Store) -> None:
-    store.traffic.commit([stores.finished("c1", SENT, structs.replace(SENT, delay=60))])
-    assert store.traffic.unsent_message(FULL_MESSAGE.id) == SENT
+    store.traffic.recorder.commit([stores.finished("c1", SENT, structs.replace(SENT, delay=60))])
+    assert store.traffic.outbox.unsent_message(FULL_MESSAGE.id) == SENT
     assert store.timers.find(FULL_MESSAGE.id).message == FULL_MESSAGE
     slot = Slot(socket=QUEUE, key="", argument="left", message=FULL_MESSAGE)
     call = stores.call(FULL_MESSAGE.id, status=CallStatus.WAITING)
     arrival = Arrival(slot=slot, call=call, mode="zip", needs=("left",))
     for _ in range(2):  # a repeated arrival reads the stored value
-        assert store.traffic.arrive([arrival]) == {FULL_MESSAGE.id: [slot]}
+        assert store.traffic.joins.arrive([arrival]) == {FULL_MESSAGE.id: [slot]}
 
 
 def test_a_backup_restores_all_fields_but_the_reply_address(store: Store, tmp_path: Path) -> None:
     chunks: list[bytes] = []
-    store.dumps.keep_sent("ana")
+    store.sent_messages.keep_sent("ana")
     with closing(MessageSpool(stores.NOON)) as spool:
         spool.take([SENT])
         store.dumps.back_up(chunks.append, spool, "0.1")
     with closing(open_store(f"sqlite:///{tmp_path}/restored.db")) as restored:
         restored.dumps.restore(iter(b"".join(chunks).decode().splitlines()), "backup")
-        found = restored.traffic.unsent_message(FULL_MESSAGE.id)
+        found = restored.traffic.outbox.unsent_message(FULL_MESSAGE.id)
     assert found.message == structs.replace(FULL_MESSAGE, reply_to="")
 
 
@@ -65,10 +65,10 @@ def test_steps_and_result_of_a_canvas_inherit_its_attributes(store: Store) -> No
     assert inherited
     program = pipeline(step("a.mark"), step("b.mark"))
     start = launched(program, 1, exit="shop.flow.complete", **inherited)
-    (sent,) = store.traffic.conclude([start])[start.call.id]
+    (sent,) = store.traffic.recorder.commit([start])[start.call.id]
     for queue in ("shop.b.mark", "shop.flow.complete"):
         assert run_attributes(sent.message) == inherited
-        (sent,) = store.traffic.conclude([done(sent)])[sent.message.id]
+        (sent,) = store.traffic.recorder.commit([done(sent)])[sent.message.id]
         assert sent.queue == queue
     assert run_attributes(sent.message) == inherited
 
