@@ -30,7 +30,7 @@ class BeginRequest(msgspec.Struct, frozen=True):
 
 
 def allows_spare(spec: ProcessorSpec) -> bool:
-    """Return whether the executors of a processor start without anything of it but its interpreter."""
+    """Return whether a spare executor is worth starting for a processor; its worker checks that it suits."""
     return not (
         spec.env or spec.run_as or spec.memory or spec.container.image or spec.resources.gpu
     )

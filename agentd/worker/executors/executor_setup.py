@@ -18,7 +18,7 @@ from agentd.worker.call.builtin_processors import overrides
 from agentd.worker.call.masking import Mask
 from agentd.worker.executors import spare_executor
 from agentd.worker.executors.executor import Executor, ExecutorCallbacks
-from agentd.worker.executors.process import ExecutorProcess, Launch
+from agentd.worker.executors.process import ExecutorProcess, Launch, ProcessOptions
 from agentd.worker.executors.serial import SerialExecutor
 from flowctl.clock import Clock
 from flowctl.model.calls.values import MAX_RESULT
@@ -113,14 +113,16 @@ def start_process(
     spec = assignment.processor.spec
     check_environment(spec, identity)
     variables = executor_variables(assignment, identity.secret_keys)
+    user = find_user(spec.run_as, identity.allowed_users)
     gpus = assign(Path(identity.status).parent, spec.resources.gpu, identity.token)
     if gpus is None:
         return None
     env = variables.values | gpus.variables(is_contained=bool(spec.container.image))
+    options = ProcessOptions(identity.python, env, user, spec.container.image, spec.memory)
     try:
-        launch, scratch = _launcher(spec, identity, env)
-        spare = spare_executor.take(spec, identity)
-        process = spare or ExecutorProcess(number, launch, now, spec.memory)
+        launch, scratch = _launcher(options, spec, identity)
+        spare = spare_executor.take(options)
+        process = spare or ExecutorProcess(number, launch, now, options.memory)
     except BaseException:
         gpus.release()
         raise
@@ -133,14 +135,16 @@ def start_process(
     return process
 
 
-def _launcher(spec: ProcessorSpec, identity: Identity, env: dict[str, str]) -> tuple[Launch, str]:
+def _launcher(
+    options: ProcessOptions, spec: ProcessorSpec, identity: Identity
+) -> tuple[Launch, str]:
     """Return a function that starts an executor, and the folder that it may write to."""
-    user = find_user(spec.run_as, identity.allowed_users)
+    env, user = dict(options.env), options.user
     scratch = _shared_scratch(user, identity) if user else scratch_of(identity)
     scratch.mkdir(exist_ok=True)
-    if spec.container.image:
+    if options.image:
         return launcher(spec, identity, scratch, env), SCRATCH
-    launch = partial(spawn, identity.python, env=env, cwd=scratch, family=identity.token, user=user)
+    launch = partial(spawn, options.python, env=env, cwd=scratch, family=identity.token, user=user)
     return lambda permits: launch(permits=permits), str(scratch)
 
 

@@ -6,13 +6,15 @@ import contextlib
 import os
 import select
 from codecs import getincrementaldecoder
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from enum import StrEnum
 from math import inf
+from typing import NamedTuple
 
 from agentd.containers.launch import ContainedExecutor
 from agentd.execution.frames import Frame, Kind, Reader, pack
 from agentd.execution.launch import Launched, find_group
+from agentd.execution.os_user import OsUser
 from agentd.host.gpu_assignments import AssignedGpus
 from agentd.worker.call.masking import NO_SECRETS, Mask, MaskedStream
 from agentd.worker.executors.memory import MemoryMonitor
@@ -23,6 +25,16 @@ _CHUNK = 256 * 1024
 
 Launch = Callable[[int], Launched | ContainedExecutor]
 """Starts the process of an executor, given the descriptor of its permits."""
+
+
+class ProcessOptions(NamedTuple):
+    """All that the process of an executor depends on before it gets its setup."""
+
+    python: str
+    env: Mapping[str, str] = {}
+    user: OsUser | None = None
+    image: str = ""
+    memory: int = 0
 
 
 class Phase(StrEnum):

@@ -9,11 +9,8 @@ from __future__ import annotations
 import logging
 from typing import NamedTuple
 
-from agentd.execution.fork_requests import allows_spare
-from agentd.execution.identity import Identity
 from agentd.execution.launch import Launched, spawn
-from agentd.worker.executors.process import ExecutorProcess
-from flowctl.model.networks.flow import ProcessorSpec
+from agentd.worker.executors.process import ExecutorProcess, ProcessOptions
 
 log = logging.getLogger(__name__)
 
@@ -23,12 +20,7 @@ class SpareExecutor(NamedTuple):
 
     process: ExecutorProcess
     launched: Launched
-    python: str
-
-    def suits(self, spec: ProcessorSpec, identity: Identity) -> bool:
-        """Return whether it can serve this processor."""
-        is_alive = self.launched.process.poll() is None
-        return is_alive and identity.python == self.python and allows_spare(spec)
+    options: ProcessOptions
 
 
 _waiting: list[SpareExecutor] = []
@@ -47,15 +39,15 @@ def start(python: str, token: str) -> None:
     except OSError as error:
         log.debug("cannot start a spare executor: %s", error)
     else:
-        _waiting.append(SpareExecutor(process, launched[0], python))
+        _waiting.append(SpareExecutor(process, launched[0], ProcessOptions(python)))
 
 
-def take(spec: ProcessorSpec, identity: Identity) -> ExecutorProcess | None:
-    """Return it once, if it suits this processor; else end it."""
+def take(options: ProcessOptions) -> ExecutorProcess | None:
+    """Return it once, if it is alive and has these options; else end it."""
     if not _waiting:
         return None
     spare = _waiting.pop()
-    if spare.suits(spec, identity):
+    if spare.options == options and spare.launched.process.poll() is None:
         return spare.process
     spare.process.close()
     return None

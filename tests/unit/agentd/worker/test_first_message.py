@@ -17,6 +17,7 @@ from agentd.execution.identity import Identity
 from agentd.worker.assignment_watcher import DECLARE_AFTER, AssignmentWatcher
 from agentd.worker.executors import spare_executor
 from agentd.worker.executors.executor_setup import scratch_of, start_process
+from agentd.worker.executors.process import ProcessOptions
 from flowctl.model.cluster.placement import Create
 from flowctl.model.networks.reservations import Reservation
 from flowctl.services.control import Control
@@ -41,7 +42,7 @@ def spare(identity: Identity) -> Iterator[psutil.Process]:
     spare_executor.start(sys.executable, identity.token)
     (started,) = set(psutil.Process().children()) - before
     yield started
-    assert spare_executor.take(assigned().processor.spec, identity) is None
+    assert spare_executor.take(ProcessOptions(sys.executable)) is None
 
 
 @pytest.mark.process
@@ -62,11 +63,12 @@ def test_the_spare_executor_serves_once_and_in_the_folder_of_its_worker(
 
 
 @pytest.mark.process
-@pytest.mark.parametrize("reason", ["variables", "interpreter", "ended"])
+@pytest.mark.parametrize("reason", ["variables", "memory", "interpreter", "ended"])
 def test_another_executor_starts_if_the_spare_does_not_suit(
     identity: Identity, spare: psutil.Process, reason: str
 ) -> None:
-    wanted = assigned(env={"A": "b"}) if reason == "variables" else assigned()
+    changes: dict[str, Any] = {"variables": {"env": {"A": "b"}}, "memory": {"memory": 1 << 30}}
+    wanted = assigned(**changes.get(reason, {}))
     if reason == "interpreter":
         identity = structs.replace(identity, python=str(Path(sys.executable).with_name("python3")))
     if reason == "ended":
