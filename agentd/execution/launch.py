@@ -12,8 +12,8 @@ import signal
 import socket
 import subprocess
 import tempfile
-from collections.abc import Container, Mapping
-from contextlib import ExitStack, suppress
+from collections.abc import Container, Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -39,6 +39,7 @@ ROUNDS = 20
 
 _Pipe = tuple[int, int]
 """The descriptors to read from and to write to."""
+_Connections = tuple[tuple[socket.socket, socket.socket], _Pipe, _Pipe]
 
 
 class Launched(NamedTuple):
@@ -88,23 +89,16 @@ def spawn(
 
     Its token begins with `family`, so that the agent can kill what a killed worker leaves. With
     `permits` it takes one from that descriptor before each call. `user` is another user to run as.
-
-    Call it from a thread that lives as long as the worker: the kernel ends the executor together
-    with the thread that started it.
+    The kernel ends it together with the calling thread, which must live as long as the worker.
 
     Raises:
         OSError: the interpreter cannot be started.
     """
     token = family + secrets.token_hex(16)
-    (link, theirs), (out_read, out_write), (err_read, err_write) = open_connections()
-    passed = [theirs.fileno(), *([permits] if permits >= 0 else [])]
-    numbers = [str(theirs.fileno()), str(os.getpid()), *map(str, passed[1:])]
-    inherited = clean_environment(os.environ)
-    if user is not None:
-        for number in (out_write, err_write):
-            os.fchmod(number, 0o622)  # else its programs could not open /dev/stdout
-        inherited |= user.environment()
-    try:
+    variables = clean_environment(os.environ) | (user.environment() if user else {}) | dict(env)
+    with _connections(user) as ((link, theirs), (out_read, out_write), (err_read, err_write)):
+        passed = [theirs.fileno(), *([permits] if permits >= 0 else [])]
+        numbers = map(str, [passed[0], os.getpid(), *passed[1:]])
         process = subprocess.Popen(
             [python, "-s", "-c", START, str(program), *numbers],
             stdin=subprocess.DEVNULL,
@@ -113,11 +107,22 @@ def spawn(
             pass_fds=passed,
             start_new_session=True,
             cwd=cwd or tempfile.gettempdir(),
-            env=inherited | dict(env) | {TOKEN_VARIABLE: token},
+            env=variables | {TOKEN_VARIABLE: token},
             user=user.uid if user else None,
             group=user.gid if user else None,
             extra_groups=user.groups if user else None,
         )
+    return Launched(process, link, out_read, err_read, token)
+
+
+@contextmanager
+def _connections(user: OsUser | None) -> Iterator[_Connections]:
+    """Open connections; afterwards close the executor's ends, and after an error also the worker's."""
+    (link, theirs), (out_read, out_write), (err_read, err_write) = opened = open_connections()
+    try:
+        for number in (out_write, err_write) if user else ():
+            os.fchmod(number, 0o622)  # else its programs could not open /dev/stdout
+        yield opened
     except BaseException:
         link.close()
         os.close(out_read)
@@ -127,10 +132,9 @@ def spawn(
         theirs.close()
         os.close(out_write)
         os.close(err_write)
-    return Launched(process, link, out_read, err_read, token)
 
 
-def open_connections() -> tuple[tuple[socket.socket, socket.socket], _Pipe, _Pipe]:
+def open_connections() -> _Connections:
     """Return a socket pair for frames, a pipe for stdout, and one for stderr.
 
     Raises:
