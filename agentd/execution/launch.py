@@ -12,13 +12,15 @@ import signal
 import socket
 import subprocess
 import tempfile
-from collections.abc import Container, Iterable, Mapping
-from contextlib import ExitStack, suppress
+from collections.abc import Container, Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from threading import Event
 from typing import NamedTuple
 
 from agentd.execution.os_user import OsUser
+from flowctl.system import procfs
+from flowctl.system.backoff import Backoff
+from flowctl.system.polling import poll
 
 PROGRAM = Path(__file__).resolve().parent.parent / "runtime" / "executor.py"
 START = (
@@ -37,6 +39,7 @@ ROUNDS = 20
 
 _Pipe = tuple[int, int]
 """The descriptors to read from and to write to."""
+_Connections = tuple[tuple[socket.socket, socket.socket], _Pipe, _Pipe]
 
 
 class Launched(NamedTuple):
@@ -86,23 +89,16 @@ def spawn(
 
     Its token begins with `family`, so that the agent can kill what a killed worker leaves. With
     `permits` it takes one from that descriptor before each call. `user` is another user to run as.
-
-    Call it from a thread that lives as long as the worker: the kernel ends the executor together
-    with the thread that started it.
+    The kernel ends it together with the calling thread, which must live as long as the worker.
 
     Raises:
         OSError: the interpreter cannot be started.
     """
     token = family + secrets.token_hex(16)
-    (link, theirs), (out_read, out_write), (err_read, err_write) = open_connections()
-    passed = [theirs.fileno(), *([permits] if permits >= 0 else [])]
-    numbers = [str(theirs.fileno()), str(os.getpid()), *map(str, passed[1:])]
-    inherited = clean_environment(os.environ)
-    if user is not None:
-        for number in (out_write, err_write):
-            os.fchmod(number, 0o622)  # else its programs could not open /dev/stdout
-        inherited |= user.environment()
-    try:
+    variables = clean_environment(os.environ) | (user.environment() if user else {}) | dict(env)
+    with _connections(user) as ((link, theirs), (out_read, out_write), (err_read, err_write)):
+        passed = [theirs.fileno(), *([permits] if permits >= 0 else [])]
+        numbers = map(str, [passed[0], os.getpid(), *passed[1:]])
         process = subprocess.Popen(
             [python, "-s", "-c", START, str(program), *numbers],
             stdin=subprocess.DEVNULL,
@@ -111,11 +107,22 @@ def spawn(
             pass_fds=passed,
             start_new_session=True,
             cwd=cwd or tempfile.gettempdir(),
-            env=inherited | dict(env) | {TOKEN_VARIABLE: token},
+            env=variables | {TOKEN_VARIABLE: token},
             user=user.uid if user else None,
             group=user.gid if user else None,
             extra_groups=user.groups if user else None,
         )
+    return Launched(process, link, out_read, err_read, token)
+
+
+@contextmanager
+def _connections(user: OsUser | None) -> Iterator[_Connections]:
+    """Open connections; afterwards close the executor's ends, and after an error also the worker's."""
+    (link, theirs), (out_read, out_write), (err_read, err_write) = opened = open_connections()
+    try:
+        for number in (out_write, err_write) if user else ():
+            os.fchmod(number, 0o622)  # else its programs could not open /dev/stdout
+        yield opened
     except BaseException:
         link.close()
         os.close(out_read)
@@ -125,10 +132,9 @@ def spawn(
         theirs.close()
         os.close(out_write)
         os.close(err_write)
-    return Launched(process, link, out_read, err_read, token)
 
 
-def open_connections() -> tuple[tuple[socket.socket, socket.socket], _Pipe, _Pipe]:
+def open_connections() -> _Connections:
     """Return a socket pair for frames, a pipe for stdout, and one for stderr.
 
     Raises:
@@ -161,14 +167,13 @@ def clean_environment(environ: Mapping[str, str]) -> dict[str, str]:
 
 def kill_group(pid: int, token: str) -> bool:
     """Kill an executor with its descendants; return whether none is left."""
-    death = Event()
-    for number in range(ROUNDS):
+    # The kernel needs a moment to end the processes.
+    for _ in poll(Backoff(0.0005, 0.016), attempts=ROUNDS):
         members = find_group(pid, token)
         if not members:
             return True
         for member in members:
             _kill(member)
-        death.wait(number / 1000)  # never set: the kernel needs a moment to end the processes
     return not find_group(pid, token)
 
 
@@ -183,7 +188,7 @@ def reap_orphans(executors: Container[int]) -> None:
 
 def find_group(pid: int, token: str) -> set[int]:
     """Return the living processes of the executor's session, its descendants and token bearers."""
-    table = {entry.pid: entry for entry in _processes()}
+    table = {entry.pid: entry for entry in procfs.process_table()}
     marked = {number for number in table if is_marked(number, token)}
     leader = table.get(pid)
     if leader is not None and pid not in marked and leader.parent != os.getpid():
@@ -194,35 +199,9 @@ def find_group(pid: int, token: str) -> set[int]:
     return members - {os.getpid()}
 
 
-class _Entry(NamedTuple):
-    pid: int
-    parent: int
-    group: int
-    session: int
-
-
-def _processes() -> Iterable[_Entry]:
-    """Read the process table, without zombies."""
-    for pid in map(int, filter(str.isdecimal, os.listdir("/proc"))):  # noqa: PTH208 - see `_read`
-        if text := _read(pid, "stat"):
-            state, parent, group, session = text.rpartition(b")")[2].split(maxsplit=4)[:4]
-            if state not in b"ZX":
-                yield _Entry(pid, int(parent), int(group), int(session))
-
-
-def _read(pid: int, name: str) -> bytes:
-    """Return a file of a process, or nothing; `pathlib` would double the time of a scan."""
-    try:
-        with open(f"/proc/{pid}/{name}", "rb", buffering=0) as file:  # noqa: PTH123
-            return file.readall()
-    except OSError:
-        return b""
-
-
 def is_marked(pid: int, token: str) -> bool:
     """Return whether a process descends from this executor, or from one of this worker."""
-    environment = _read(pid, "environ")
-    return bool(token) and f"\0{TOKEN_VARIABLE}={token}".encode() in b"\0" + environment
+    return bool(token) and f"\0{TOKEN_VARIABLE}={token}".encode() in procfs.environment(pid)
 
 
 def _kill(pid: int) -> None:
