@@ -41,8 +41,8 @@ def home(tmp_path: Path) -> Iterator[Home]:
         stores.apply(store, stores.shop(processors=(parse, gate), plugs=()))
         store.flows.set_gate("shop", "valve", closed=True)
         alerts.write(control, "[queue-deep]\nabove = 0\nhold = 0\n[no-worker]\nhold = 0\n")
-        stores.beat(store, "h1")
-        stores.beat(store, "h2", hostname="h1", status=AgentStatus.SUSPECT)
+        stores.beat(store, "h1", hostname="vm")
+        stores.beat(store, "h2", hostname="vm", status=AgentStatus.SUSPECT)
         step = Create(
             network="shop", processor="parse", agent="h1", deployment="parse.deploy1", cpus=1
         )
