@@ -58,7 +58,7 @@ OUTCOME_WITHOUT_INPUT = f"{PROGRESS} AND {_IS_CURRENT}"
 
 def call_row(database: Database, call: Call, *more: object) -> Row:
     """Return the values of `COLUMNS` for a call, followed by `more`."""
-    values = list(astuple(call))
+    values = [*astuple(call)]
     for place, convert in _CONVERSIONS:
         if (value := values[place]) is not None:
             values[place] = convert(value)

@@ -131,19 +131,28 @@ def _write_outcomes(
     database: Database, batch: Sequence[Finished]
 ) -> tuple[list[Finished], set[CallId]]:
     """Return the outcomes that are recorded now, and the calls that won now or in a repeated commit."""
-    tracked = {outcome.call.id: outcome for outcome in reversed(batch) if outcome.record}
-    untracked = [outcome for outcome in batch if not outcome.record]
+    tracked: dict[CallId, Finished] = {}
+    untracked = []
+    for outcome in batch:
+        if outcome.record:
+            tracked.setdefault(outcome.call.id, outcome)
+        else:
+            untracked.append(outcome)
+    delaying = {id_ for id_, item in tracked.items() for sent in item.outgoing if sent.delay}
+    # If this batch is repeated, its timers may have fired meanwhile.
+    with_timers = _recorded_earlier(database, tracked, delaying)
     rows = {
         id_: call_row(database, outcome.call, outcome.given.text, outcome.given.type)
-        for id_, outcome in sorted(tracked.items())
+        for id_, outcome in tracked.items()
     }
-    # If this batch is repeated, its timers may have fired meanwhile.
-    delaying = [id_ for id_, outcome in tracked.items() if outcome.outgoing and _delays(outcome)]
-    with_timers = _recorded_earlier(database, tracked, delaying)
-    written = upsert(database, "call", WITH_INPUT, list(rows.values()), OUTCOME)
-    won = _recorded_earlier(database, tracked, tracked.keys() - written) | written
-    winners = [outcome for id_, outcome in reversed(tracked.items()) if id_ in won]
-    new = [outcome for outcome in winners if outcome.call.id in written]
+    # Sorted, so that transactions lock the rows in the same order.
+    written = upsert(database, "call", WITH_INPUT, [rows[id_] for id_ in sorted(rows)], OUTCOME)
+    new = winners = list(tracked.values())
+    if len(written) < len(tracked):
+        won = written | _recorded_earlier(database, tracked, tracked.keys() - written)
+        tracked = {id_: outcome for id_, outcome in tracked.items() if id_ in won}
+        winners = list(tracked.values())
+        new = [outcome for outcome in winners if outcome.call.id in written]
     _write_results(database, winners)
     write_events(database, _events(database, new, rows))
     outgoing = [
@@ -157,11 +166,7 @@ def _write_outcomes(
     _delete_dependents(database, winners, untracked)
     if untracked:
         _close_untracked(database, {outcome.call.id: outcome.call for outcome in untracked})
-    return new, {outcome.call.id for outcome in winners}
-
-
-def _delays(outcome: Finished) -> bool:
-    return any(message.delay for message in outcome.outgoing)
+    return new, set(tracked)
 
 
 def _recorded_earlier(

@@ -6,7 +6,7 @@ more than executing it. Each driver passes the rows in its fastest way.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import Any, TypeVar
 
 from flowctl.state.db.database import Database, representable
@@ -78,6 +78,8 @@ def non_empty(database: Database, tables: Sequence[str]) -> list[str]:
     return [table for table, answer in zip(tables, answers, strict=True) if answer]
 
 
-def chunks(values: Sequence[T], size: int = _PORTION) -> Iterator[Sequence[T]]:
-    """Yield the values in chunks that fit into one statement."""
-    return (values[start : start + size] for start in range(0, len(values), size))
+def chunks(values: Sequence[T], size: int = _PORTION) -> list[Sequence[T]]:
+    """Return the values in chunks that fit into one statement."""
+    if len(values) <= size:
+        return [values] if values else []
+    return [values[start : start + size] for start in range(0, len(values), size)]

@@ -74,7 +74,7 @@ class DeferredWrites:
 def _collect(
     groups: dict[str, Rows], accepted: Mapping[str, set[str]], table: str, new: Rows
 ) -> None:
-    earlier = groups.get(table, Rows(new.columns, ()))
-    if set(new.columns) != accepted.get(table) or new.columns != earlier.columns:
+    earlier = groups.get(table)
+    if set(new.columns) != accepted.get(table) or (earlier and earlier.columns != new.columns):
         raise NeedsTransaction(table)
-    groups[table] = Rows(new.columns, [*earlier.rows, *new.rows])
+    groups[table] = Rows(new.columns, [*earlier.rows, *new.rows]) if earlier else new
