@@ -17,11 +17,7 @@ from typing import TypeVar
 
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.joins import complete
-from agentd.worker.commit.batches import (
-    Commit,
-    CommitterCallbacks,
-    unrun_commits,
-)
+from agentd.worker.commit.batches import Commit, CommitterCallbacks, unrun_commits
 from agentd.worker.commit.duplicates import Duplicates
 from agentd.worker.commit.outputs import Batch, Outputs
 from agentd.worker.commit.recording import record
@@ -79,6 +75,7 @@ class Committer:
 
     def start(self) -> None:
         """Start the thread."""
+        self._control.store.traffic.preload()  # or the first call would wait for imports
         self._thread.start()
         self._timers.start()
 

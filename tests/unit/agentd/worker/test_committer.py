@@ -61,7 +61,9 @@ def ticks() -> SimpleQueue[str]:
 
 @pytest.fixture
 def keeper(traffic: Traffic, done: Event, ticks: SimpleQueue[str]) -> Iterator[Committer]:
-    store: Any = SimpleNamespace(traffic=SimpleNamespace(recorder=traffic), events=traffic)
+    store: Any = SimpleNamespace(
+        traffic=SimpleNamespace(recorder=traffic, preload=lambda: None), events=traffic
+    )
     control: Any = SimpleNamespace(clock=SystemClock(), store=store, broker=None)
     consumer: Any = SimpleNamespace(ack=lambda _: None, queues=frozenset)
     ignore: Any = lambda *_: None  # noqa: E731
