@@ -65,10 +65,10 @@ def test_steps_and_result_of_a_canvas_inherit_its_attributes(store: Store) -> No
     assert inherited
     program = pipeline(step("a.mark"), step("b.mark"))
     start = launched(program, 1, exit="shop.flow.complete", **inherited)
-    (sent,) = store.traffic.recorder.commit([start])[start.call.id]
+    (sent,) = store.traffic.recorder.commit([start]).next_steps[start.call.id]
     for queue in ("shop.b.mark", "shop.flow.complete"):
         assert run_attributes(sent.message) == inherited
-        (sent,) = store.traffic.recorder.commit([done(sent)])[sent.message.id]
+        (sent,) = store.traffic.recorder.commit([done(sent)]).next_steps[sent.message.id]
         assert sent.queue == queue
     assert run_attributes(sent.message) == inherited
 
