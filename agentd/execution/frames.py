@@ -69,7 +69,7 @@ class Reader:
         self._wanted = _FIXED.size
         """Bytes that the next frame needs; decoding before that would only copy the buffer."""
 
-    def feed(self, data: bytes) -> list[Frame]:
+    def feed(self, data: bytes | memoryview) -> list[Frame]:
         """Return the frames that `data` completed.
 
         Raises:

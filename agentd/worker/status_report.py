@@ -86,9 +86,9 @@ class StatusReporter:
         self.is_idle = False
         """Whether the worker ends because it had no calls for a while."""
 
-    def count(self, *, failed: bool) -> None:
-        """Count a call that ended."""
-        self._calls += 1
+    def count(self, calls: int, *, failed: int) -> None:
+        """Count calls that ended, and how many of them failed."""
+        self._calls += calls
         self._failed += failed
 
     def blame(self, reason: str, *, serves: bool = False) -> None:

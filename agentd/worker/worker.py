@@ -284,8 +284,7 @@ class Worker:
     def _commit_unrun(
         self, skipped: Sequence[ActiveCall], refused: Sequence[tuple[ActiveCall, Failure]]
     ) -> None:
-        for _ in refused:
-            self._reporter.count(failed=True)
+        self._reporter.count(len(refused), failed=len(refused))
         self._committer.commit(unrun_commits(skipped, refused, self._clock.now()))
 
     def _release(self, items: Sequence[ActiveCall]) -> None:
@@ -305,8 +304,8 @@ class Worker:
     # Callbacks of the executor manager
 
     def _on_ended(self, ended: Sequence[EndedCall]) -> None:
-        for _, outcome in ended:
-            self._reporter.count(failed=outcome.failure is not None)
+        failures = [outcome for _, outcome in ended if outcome.failure]
+        self._reporter.count(len(ended), failed=len(failures))
         commits = [commit_of(item, outcome) for item, outcome in ended]
         self._committer.commit(commits, self._executors.linger(commits, self._admission.waiting))
         # Calls turned out to be shorter than assumed

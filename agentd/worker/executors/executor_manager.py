@@ -63,7 +63,10 @@ class ExecutorManager:
 
     def has_room(self) -> bool:
         """Return whether a further call would start at once."""
-        return any(len(executor.calls) < executor.capacity for executor in self.pool.within_size())
+        return any(
+            len(executor.calls) < executor.capacity and executor.process.phase is Phase.READY
+            for executor in self.pool.within_size()
+        )
 
     def take(self, call: ActiveCall) -> bool:
         """Give a call to an executor; return False if none takes another. `flush` sends it."""

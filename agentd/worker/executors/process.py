@@ -22,6 +22,8 @@ from agentd.worker.executors.outcomes import log_idle_output
 from agentd.worker.executors.permits import Permits
 
 _CHUNK = 256 * 1024
+_RECEIVED = memoryview(bytearray(_CHUNK))
+"""Shared by all executors; `recv` may map and unmap so much memory at each call."""
 
 Launch = Callable[[int], Launched | ContainedExecutor]
 """Starts the process of an executor, given the descriptor of its permits."""
@@ -110,12 +112,12 @@ class ExecutorProcess:
     def receive(self) -> list[Frame] | None:
         """Return the received frames, or None if the executor has ended."""
         try:
-            data = self.socket.recv(_CHUNK)
+            size = self.socket.recv_into(_RECEIVED)
         except BlockingIOError:
             return []
         except OSError:
             return None
-        return self._reader.feed(data) if data else None
+        return self._reader.feed(_RECEIVED[:size]) if size else None
 
     def readable_streams(self) -> list[str]:
         """Return the names of the output pipes that contain text, or have ended."""

@@ -57,7 +57,9 @@ def refuse_cycle(call: ActiveCall, _admission: Admission) -> Decision | None:
 
 def end_cancelled(call: ActiveCall, admission: Admission) -> Decision | None:
     """End a call that was cancelled, or belongs to a cancelled run or canvas."""
-    return admission.fail(CANCELLED) if admission.cancellations.covers(call.message) else None
+    cancellations = admission.cancellations
+    is_cancelled = cancellations.ids and cancellations.covers(call.message)
+    return admission.fail(CANCELLED) if is_cancelled else None
 
 
 def join_value(call: ActiveCall, admission: Admission) -> Decision | None:
@@ -82,7 +84,8 @@ def look_up_duplicate(call: ActiveCall, _admission: Admission) -> Decision | Non
 
 def limit_rate(_call: ActiveCall, admission: Admission) -> Decision | None:
     """Hold calls until the rate of the processor allows the next one."""
-    return Action.WAIT if admission.rate.wait(admission.now) else None
+    rate = admission.rate
+    return Action.WAIT if rate.per_second and rate.wait(admission.now) else None
 
 
 def end_unscheduled(call: ActiveCall, admission: Admission) -> Decision | None:
@@ -169,7 +172,7 @@ class Decisions(Struct):
                 call.move(CallState.COUNTING)
                 self.starts.append(call)
             case Action.WAIT:
-                raise ValueError("only a start rule can let a call wait")
+                assert call.state is not _RECEIVED, "only a start rule can let a call wait"
 
 
 class Executors(Protocol):
@@ -218,14 +221,15 @@ class Admission:
         for call in calls:
             if call.state is not _RECEIVED:
                 self._resume(call)
-            elif (decision := self._decide(call, ARRIVAL_RULES)) is not None:
-                decisions.add(call, decision)
+                continue
+            for rule in ARRIVAL_RULES:
+                if (decision := rule(call, self)) is not None:
+                    decisions.add(call, decision)
+                    break
             else:
                 call.move(_WAITING)
                 self.waiting.append(call)
-        while self.waiting and self._try_start(self.waiting[0], decisions):
-            self.waiting.popleft()
-            self.rate.take()
+        self._start_waiting(decisions)
         return decisions
 
     def _resume(self, call: ActiveCall) -> None:
@@ -236,22 +240,23 @@ class Admission:
             call.move(_WAITING)
             self.waiting.append(call)
 
-    def _try_start(self, call: ActiveCall, decisions: Decisions) -> bool:
-        """Return whether the call no longer waits."""
-        decision = self._decide(call, START_RULES)
-        if decision is None:
-            return self.executors.take(call)
-        if decision is Action.WAIT:
-            return False
-        decisions.add(call, decision)
-        # It keeps its place, so that no other call takes the free executor.
-        return decision is not Action.COUNT_START
-
-    def _decide(self, call: ActiveCall, rules: Sequence[Rule]) -> Decision | None:
-        for rule in rules:
-            if (decision := rule(call, self)) is not None:
-                return decision
-        return None
+    def _start_waiting(self, decisions: Decisions) -> None:
+        waiting, take, rate = self.waiting, self.executors.take, self.rate
+        while waiting:
+            call = waiting[0]
+            for rule in START_RULES:
+                if (decision := rule(call, self)) is not None:
+                    decisions.add(call, decision)
+                    # It keeps its place while it is counted, so that no other takes the free executor.
+                    has_left = decision not in (Action.WAIT, Action.COUNT_START)
+                    break
+            else:
+                has_left = take(call)
+            if not has_left:
+                return
+            waiting.popleft()
+            if rate.per_second:
+                rate.take()
 
     def delay(self, now: float) -> float:
         """Return the seconds for which the rules let no call start."""

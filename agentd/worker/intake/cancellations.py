@@ -18,23 +18,21 @@ class Cancellations:
     """The ids of cancelled calls, runs and canvases; usually empty."""
 
     def __init__(self) -> None:
-        self._ids: set[str] = set()
+        self.ids: set[str] = set()
         self._left: Held = {}
         self.unconfirmed = 0
         """The position in the order of cancellations that is not confirmed yet; 0 if there is none."""
 
     def take(self, ids: Iterable[str]) -> None:
         """Add ids."""
-        self._ids.update(ids)
+        self.ids.update(ids)
 
     def covers(self, message: Message) -> bool:
         """Return whether a message is, or belongs to, one of them."""
-        if not self._ids:
-            return False
-        if message.run_id in self._ids or alone(message.id) in self._ids:
+        if message.run_id in self.ids or alone(message.id) in self.ids:
             return True
         pointer = read_pointer(message.canvas) if message.canvas else None
-        return pointer is not None and pointer.canvas in self._ids
+        return pointer is not None and pointer.canvas in self.ids
 
     def start(self, ids: Iterable[str], position: int, held: Held, *, is_all: bool = False) -> None:
         """Add ids, and wait until the worker has released the cancelled calls that it holds now.
@@ -42,7 +40,7 @@ class Cancellations:
         If these are all ids, forget the others.
         """
         if is_all:
-            self._ids.clear()
+            self.ids.clear()
         self.take(ids)
         self._left = {key: item for key, item in held.items() if self.covers(item.message)}
         self.unconfirmed = position

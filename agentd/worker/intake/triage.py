@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Mapping, Sequence
+from operator import attrgetter
 
 from msgspec import Struct
 
@@ -23,11 +24,8 @@ from flowctl.model.networks.flow import Plug, Socket
 log = logging.getLogger(__name__)
 
 Key = tuple[CallId, int]
-
-
-def key_of(message: Message) -> Key:
-    """Return the key of one execution; a retry is a separate one, and may arrive very early."""
-    return message.id, message.attempt
+key_of: Callable[[Message], Key] = attrgetter("id", "attempt")
+"""Return the key of one execution; a retry is a separate one, and may arrive very early."""
 
 
 def unpublished(outgoing: Outgoing) -> Delivery:

@@ -51,7 +51,7 @@ def test_the_same_is_said_again_only_as_a_sign_of_life(tmp_path: Path) -> None:
 def test_news_are_said_at_once(tmp_path: Path) -> None:
     reporter = StatusReporter(str(tmp_path / "status"))
     reporter.write(WorkerSnapshot(**VIEW))  # type: ignore[arg-type]
-    reporter.count(failed=True)
+    reporter.count(1, failed=1)
     reporter.write(WorkerSnapshot(**{**VIEW, "at": 100.1}))  # type: ignore[arg-type]
     said = read_status(str(tmp_path / "status"))
     assert said is not None
