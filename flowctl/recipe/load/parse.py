@@ -8,7 +8,7 @@ caller.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 import yaml
@@ -114,15 +114,16 @@ def build_checked(
     return in_order(built.spec)
 
 
-def resumed_sockets(text: str) -> frozenset[str]:
-    """Return the sockets that have `paused: false` in a valid recipe."""
-    node = read_tree(text, Notes()) if "paused" in text else None
-    processors = plain_value(node).get("processors") if node else None
+def resumed_sockets(recipe: str | Mapping[str, Any]) -> frozenset[str]:
+    """Return the sockets that have `paused: false` in the text or the values of a valid recipe."""
+    if isinstance(recipe, str):
+        node = read_tree(recipe, Notes()) if "paused" in recipe else None
+        return resumed_sockets(plain_value(node) if node else {})
     return frozenset(
         f"{processor}.{name}"
-        for processor, values in (processors or {}).items()
+        for processor, values in (recipe.get("processors") or {}).items()
         for name, socket in (values.get("sockets") or {}).items()
-        if isinstance(socket, dict) and socket.get("paused") is False
+        if isinstance(socket, Mapping) and socket.get("paused") is False
     )
 
 

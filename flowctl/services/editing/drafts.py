@@ -8,17 +8,16 @@ from contextlib import suppress
 from flowctl.config.paths import expand
 from flowctl.errors import Conflict, InvalidInput, Misconfigured
 from flowctl.model.networks.flow import NetworkSpec, Source, SourceKind
-from flowctl.recipe.changes.change_text import described, summary
-from flowctl.recipe.changes.diff import Changes, diff, differences
+from flowctl.recipe.changes.change_text import described
+from flowctl.recipe.changes.diff import diff, differences
 from flowctl.recipe.editing import draft as drafted
 from flowctl.recipe.editing.draft import Draft
 from flowctl.recipe.load.build import default_module
 from flowctl.recipe.load.tasks import text_of
 from flowctl.recipe.syntax.scalars import is_identifier
-from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.editing.draft_store import DraftStore
-from flowctl.services.networks import comments, network_edits, recipes, renames, renaming
+from flowctl.services.networks import applying, network_edits, recipes
 from flowctl.services.networks.network_edits import Edit
 from flowctl.services.networks.recipes import Plan, Recipe
 from flowctl.text.formatting import first_of
@@ -67,6 +66,10 @@ def plan(control: Control, draft: Draft) -> Plan:
         RecipeError: the draft is invalid together with the changes of other users.
         NotFound: another user deleted the network.
     """
+    return applying.with_warnings(control, [_merge(control, draft)])[0]
+
+
+def _merge(control: Control, draft: Draft) -> Plan:
     if draft.names:
         present, revision = recipes.present(control, draft.network)
         merged = drafted.rebased(draft, present, revision)
@@ -88,11 +91,7 @@ def apply(control: Control, planned: Plan) -> str:
         Conflict: the network changed since the plan was made.
         Refused: a processor cannot be renamed now.
     """
-    if planned.changes.names:
-        _apply_with_new_names(control, planned)
-    else:
-        recipes.apply(control, planned)
-    return f"network {planned.changes.network} applied: {summary(planned.changes, applied=True)}"
+    return applying.apply(control, planned).summary
 
 
 def comment(draft: Draft) -> str:
@@ -101,20 +100,6 @@ def comment(draft: Draft) -> str:
     return first_of(
         [words if count == 1 else f"{words} ({count} times)" for words, count in counts.items()]
     )
-
-
-def _apply_with_new_names(control: Control, planned: Plan) -> None:
-    changes, spec = planned.changes, planned.recipe.spec
-    recipes.check(control, planned)
-
-    def act() -> None:
-        # First, since new names change the revision.
-        control.store.flows.apply(Changes(network=spec.name, new=False), expect=planned.revision)
-        renaming.change_renamed(control, changes.names, spec)
-        comments.write(control, spec)
-
-    change_log.on_renamed(control, "flowctl apply -", act, changes)
-    renames.follow_soon(control)
 
 
 def typed_code(processor: str, code: str) -> Source:

@@ -14,11 +14,10 @@ from msgspec import structs
 from flowctl.errors import Conflict, InvalidInput, Problem, RecipeError, Refused
 from flowctl.model.networks.comments import Comment
 from flowctl.model.networks.flow import NetworkSpec
-from flowctl.recipe.changes.change_text import summary
 from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
 from flowctl.services.editing.editor import kept
-from flowctl.services.networks import network_edits, plugs, recipes, sockets
+from flowctl.services.networks import applying, network_edits, plugs, recipes, sockets
 from flowctl.services.networks.recipes import Plan
 
 _MARK = "#: "
@@ -162,7 +161,7 @@ def planned(control: Control, changed: Draft) -> Plan:
         )
     if found.changes.is_empty and spec.comments == changed.live.comments:
         raise Refused("the text describes the current state: nothing was changed")
-    return found
+    return applying.with_warnings(control, [found])[0]
 
 
 def _with_processor(control: Control, changed: Draft, spec: NetworkSpec) -> Plan:
@@ -198,9 +197,8 @@ def apply(control: Control, found: Plan) -> str:
         Conflict: the network changed since the plan was made.
     """
     try:
-        recipes.apply(control, found, action="edit")
+        return applying.apply(control, found, "edit").summary
     except Conflict as error:
         place = kept(recipes.text(found.recipe), ".yaml")
         error.remedy = f"edit again; the edited network is in {place}"
         raise
-    return f"network {found.changes.network} edited: {summary(found.changes, applied=True)}"

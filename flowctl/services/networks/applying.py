@@ -1,4 +1,8 @@
-"""Plan and apply several recipes together: the steps of `flowctl apply`, for all interfaces."""
+"""The steps of `flowctl apply`, for the command line, the cockpit and the client.
+
+Recipes go through `plan` and `carry_out`. Drafts and edited texts are merged with concurrent changes by
+their editors, and then go through the same `with_warnings` and `apply`.
+"""
 
 from __future__ import annotations
 
@@ -9,13 +13,15 @@ from graphlib import CycleError, TopologicalSorter
 from msgspec import Struct
 from msgspec.structs import replace
 
+from flowctl.clock import within
 from flowctl.errors import Denied
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec
 from flowctl.recipe.changes.change_text import summary
-from flowctl.recipe.changes.diff import with_edited
-from flowctl.services.cluster import connections
+from flowctl.recipe.changes.diff import Changes, with_edited
+from flowctl.services import change_log
+from flowctl.services.cluster import connections, health
 from flowctl.services.control import Control
-from flowctl.services.networks import edited_files, outdated_copies, recipes
+from flowctl.services.networks import comments, edited_files, outdated_copies, recipes, renames
 from flowctl.services.networks.recipes import Plan, Recipe
 from flowctl.services.sources.planned_code import Origin
 from flowctl.text.formatting import first_of, plural
@@ -30,6 +36,11 @@ class Applied(Struct, frozen=True, kw_only=True):
     notes: tuple[str, ...]
     """What the user may have to act on."""
 
+    @property
+    def summary(self) -> str:
+        """The sentence and the notes in one line."""
+        return "; ".join((self.sentence, *self.notes))
+
 
 def plan(control: Control, found: Sequence[Recipe]) -> list[Plan]:
     """Return the plans of recipes that are applied together, with their warnings.
@@ -42,35 +53,41 @@ def plan(control: Control, found: Sequence[Recipe]) -> list[Plan]:
         from flowctl.services.networks import embedded_recipes
 
         embedded_recipes.check(control, found)
-    return _review_all(
-        control, [recipes.plan(control, item, origin=Origin.RECIPE) for item in found]
-    )
+    return _review(control, [recipes.plan(control, item, origin=Origin.RECIPE) for item in found])
 
 
 def reload(control: Control, content: bytes, source: str) -> list[Plan]:
     """Return the plans that the file `source` contains; see `recipes.reload`."""
-    return _review_all(control, recipes.reload(control, content, source))
+    return _review(control, recipes.reload(control, content, source))
 
 
-def _review_all(control: Control, plans: Sequence[Plan]) -> list[Plan]:
-    """Review plans; the last one also gets the warnings about all of them together."""
-    found = [_review(control, planned) for planned in plans]
-    shared = connections.warnings(control, [planned.recipe.spec for planned in plans])
+def _review(control: Control, plans: Sequence[Plan]) -> list[Plan]:
+    return with_warnings(control, [_with_edited_code(control, planned) for planned in plans])
+
+
+def with_warnings(control: Control, plans: Sequence[Plan]) -> list[Plan]:
+    """Add probable mistakes to plans; the last one also gets the warnings about all of them together."""
+    specs = [planned.recipe.spec for planned in plans]
+    warnings = [recipes.warnings(spec) for spec in specs]
+    if warnings:
+        warnings[-1] += connections.warnings(control, specs)
     return [
-        *found[:-1],
-        *(replace(last, warnings=(*last.warnings, *shared)) for last in found[-1:]),
+        replace(planned, warnings=(*planned.warnings, *more))
+        for planned, more in zip(plans, warnings, strict=True)
     ]
 
 
-def _review(control: Control, planned: Plan) -> Plan:
-    """Add to a plan the code that differs from its recipe, and probable mistakes."""
-    spec, changes = planned.recipe.spec, planned.changes
-    warnings = [*planned.warnings, *recipes.warnings(spec)]
-    if planned.revision is not None:
-        edited = edited_files.ask(control, spec.name, spec.processors)
-        changes = with_edited(changes, spec, edited.files)
-        warnings += [*edited.warnings(), *_overridden(control, spec)]
-    return replace(planned, changes=changes, warnings=tuple(warnings))
+def _with_edited_code(control: Control, planned: Plan) -> Plan:
+    """Add to a plan the running code that differs from its recipe."""
+    if planned.revision is None:
+        return planned
+    spec = planned.recipe.spec
+    edited = edited_files.ask(control, spec.name, spec.processors)
+    return replace(
+        planned,
+        changes=with_edited(planned.changes, spec, edited.files),
+        warnings=(*planned.warnings, *edited.warnings(), *_overridden(control, spec)),
+    )
 
 
 def _overridden(control: Control, spec: NetworkSpec) -> Iterator[str]:
@@ -84,33 +101,71 @@ def carry_out(
     control: Control,
     plans: Sequence[Plan],
     action: str = "apply",
+    *,
+    wait: bool = False,
+    timeout: float = 0.0,
     on_applied: Callable[[Applied], None] = lambda _applied: None,
+    on_progress: Callable[[str], None] = lambda _sentence: None,
 ) -> bool:
     """Apply plans, each in one transaction, and return whether anything changed.
 
-    `action` is their name in the change log. For errors, see `recipes.apply`.
+    `action` is their name in the change log. With `wait`, it returns when the networks are in their desired
+    state. For errors, see `recipes.apply` and `health.await_network`.
     """
     is_changed = False
-    for planned in by_dependency(plans):
-        applied = _apply(control, planned, action)
-        on_applied(applied)
-        is_changed |= applied.is_changed
+    with within(timeout or None):
+        since = health.before(control) if wait else health.NOTHING_BEFORE
+        for planned in by_dependency(plans):
+            has_changes = planned.changes.new or not planned.changes.is_empty
+            applied = (apply if has_changes else _refresh)(control, planned, action)
+            on_applied(applied)
+            is_changed |= applied.is_changed
+        for planned in plans if wait else ():
+            reached = health.await_network(
+                control, planned.changes.network, since=since, timeout=timeout,
+                on_change=lambda sentence: on_progress(f"waiting: {sentence}"),
+            )  # fmt: skip
+            on_progress(reached)
     return is_changed
 
 
-def _apply(control: Control, planned: Plan, action: str) -> Applied:
-    name = planned.changes.network
-    if planned.changes.is_empty and not planned.changes.new:
-        done = "nothing to change"
-        with suppress(Denied):
-            if recipes.apply_comments(control, planned, action):
-                done = "comments changed"
-        is_changed = outdated_copies.renew(control, name)
-        sentence = f"network {name}: {'copies of other networks updated' if is_changed else done}"
+def apply(control: Control, planned: Plan, action: str = "apply") -> Applied:
+    """Apply one plan in one transaction. For errors, see `recipes.apply`."""
+    changes = planned.changes
+    if changes.names:
+        _apply_with_new_names(control, planned)
     else:
         recipes.apply(control, planned, action)
-        is_changed = True
-        sentence = f"network {name} applied: {summary(planned.changes, applied=True)}"
+    verb = "edited" if action == "edit" else "applied"
+    sentence = f"network {changes.network} {verb}: {summary(changes, applied=True)}"
+    notes = tuple(_notes(control, planned))
+    return Applied(plan=planned, is_changed=True, sentence=sentence, notes=notes)
+
+
+def _apply_with_new_names(control: Control, planned: Plan) -> None:
+    from flowctl.services.networks import renaming  # only drafts rename processors
+
+    changes, spec = planned.changes, planned.recipe.spec
+    recipes.check(control, planned)
+
+    def act() -> None:
+        # First, since new names change the revision.
+        control.store.flows.apply(Changes(network=spec.name, new=False), expect=planned.revision)
+        renaming.change_renamed(control, changes.names, spec)
+        comments.write(control, spec)
+
+    change_log.on_renamed(control, "flowctl apply -", act, changes)
+    renames.follow_soon(control)
+
+
+def _refresh(control: Control, planned: Plan, action: str) -> Applied:
+    """Carry out a plan without changes: update comments, and copies of other networks."""
+    name, done = planned.changes.network, "nothing to change"
+    with suppress(Denied):
+        if recipes.apply_comments(control, planned, action):
+            done = "comments changed"
+    is_changed = outdated_copies.renew(control, name)
+    sentence = f"network {name}: {'copies of other networks updated' if is_changed else done}"
     notes = tuple(_notes(control, planned))
     return Applied(plan=planned, is_changed=is_changed, sentence=sentence, notes=notes)
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
 from pathlib import Path
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
@@ -156,22 +155,23 @@ def parsed(text: str, source: str, folder: Path) -> Recipe:
     )
 
 
-def from_values(values: object, source: str) -> Recipe:
+def from_values(values: Mapping[str, Any], source: str) -> Recipe:
     """Return the recipe whose document has these values.
 
     Raises:
         InvalidInput: a value cannot be written in a recipe.
         RecipeError: the recipe is invalid; the problems have paths, but no lines.
     """
+    from flowctl.recipe.load import parse, validate
+
     try:
-        text = json.dumps(values, ensure_ascii=False, allow_nan=False)
+        json.dumps(values, allow_nan=False)  # only a check: recipes hold what JSON can
     except (TypeError, ValueError, RecursionError) as error:
         raise InvalidInput(f"{source} contains a value that a recipe cannot: {error}") from error
-    try:
-        return parsed(text, source, Path.cwd())
-    except RecipeError as error:
-        problems = tuple(replace(problem, line=0, column=0) for problem in error.problems)
-        raise RecipeError(problems, source=source) from error
+    spec = validate.from_values(
+        values, source=source, folder=str(Path.cwd()), read=source_text, auto_cpus=usable_cpus()
+    )
+    return Recipe(spec=spec, source=source, resumed=parse.resumed_sockets(values))
 
 
 def from_spec(spec: NetworkSpec, source: str = "program") -> Recipe:
