@@ -13,16 +13,13 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
-import msgspec
-
 from agentd.containers.image_requests import FindImages, UnusedImages
 from agentd.provisioning import codefiles
 from flowctl import decoding
 from flowctl.errors import FlowError
-from flowctl.model.cluster.log_requests import Ask
+from flowctl.model.cluster.requests import CodeQuery, Request, RequestKind
 
 if TYPE_CHECKING:
-    from flowctl.services.agent_questions import Question
     from flowctl.services.control import Control
     from flowctl.services.networks.edited_files import Code
 
@@ -34,7 +31,7 @@ _PAUSE = 0.4
 class Responder(Protocol):
     """The answer to one request."""
 
-    def tell(self, control: Control) -> None:
+    def respond(self, control: Control) -> None:
         """Send what is new."""
 
 
@@ -53,18 +50,18 @@ class LogServer:
         """Take the folder of the logs and the folder of the workers' status files."""
         self._opener, self._agent, self._logs, self._workers = opener, agent, logs, workers
         self._find_images = find_images
-        self._requests: dict[str, Ask] = {}
+        self._requests: dict[str, Request] = {}
         self._lock = threading.Lock()
         self._is_busy = False
 
-    def set_requests(self, requests: Sequence[Ask]) -> None:
+    def set_requests(self, requests: Sequence[Request]) -> None:
         """Replace the requests to answer."""
         with self._lock:
-            self._requests = {ask.id: ask for ask in requests}
+            self._requests = {request.id: request for request in requests}
             if not self._requests or self._is_busy:
                 return
             self._is_busy = True
-        threading.Thread(target=self._run, name="teller", daemon=True).start()
+        threading.Thread(target=self._run, name="requests", daemon=True).start()
 
     def _run(self) -> None:
         try:
@@ -72,7 +69,7 @@ class LogServer:
                 self._serve(control)
         except BaseException:
             with self._lock:
-                self._is_busy = False  # the next question starts a new thread
+                self._is_busy = False  # the next request starts a new thread
             raise
 
     def _serve(self, control: Control) -> None:
@@ -85,54 +82,57 @@ class LogServer:
                 _log.warning("cannot answer a log request: %s", error)
             never.wait(_PAUSE)
 
-    def _live_requests(self, control: Control) -> dict[str, Ask]:
+    def _live_requests(self, control: Control) -> dict[str, Request]:
         """Return the requests that have not expired; if there are none, this thread ends."""
         now = control.clock.now()
         with self._lock:
-            requests = {key: ask for key, ask in self._requests.items() if ask.expires_at > now}
+            requests = {
+                key: found for key, found in self._requests.items() if found.expires_at > now
+            }
             self._is_busy = bool(requests)
         return requests
 
     def _answer(
-        self, control: Control, requests: dict[str, Ask], answers: dict[str, Responder]
+        self, control: Control, requests: dict[str, Request], answers: dict[str, Responder]
     ) -> None:
         for gone in answers.keys() - requests.keys():
             del answers[gone]
-        for key, ask in requests.items():
+        for key, request in requests.items():
             if key not in answers:
-                answers[key] = self._create_answer(ask)
-            answers[key].tell(control)
+                answers[key] = self._responder(request)
+            answers[key].respond(control)
 
-    def _create_answer(self, ask: Ask) -> Responder:
-        from flowctl.services import agent_questions
+    def _responder(self, request: Request) -> Responder:
         from flowctl.services.logs import remote_logs
 
-        question = decoding.decode(ask.body, agent_questions.Question)
-        if question.code_of:
-            return EditedCode(ask, question, self._agent, self._workers)
-        if question.images_unused_for:
-            age = question.images_unused_for
-            place = remote_logs.place(self._logs)
-            return UnusedImages(ask, age, self._find_images, agent=self._agent, place=place)
-        return remote_logs.LogResponse(ask, self._agent, self._logs)
+        match request.kind:
+            case RequestKind.EDITED_CODE:
+                return EditedCode(request, self._agent, self._workers)
+            case RequestKind.UNUSED_IMAGES:
+                place = remote_logs.place(self._logs)
+                return UnusedImages(request, self._find_images, agent=self._agent, place=place)
+            case _:
+                return remote_logs.LogResponse(request, self._agent, self._logs)
 
 
 class EditedCode:
     """Reports once which code files were edited since the workers of this agent loaded them."""
 
-    def __init__(self, ask: Ask, question: Question, agent: str, workers: Path) -> None:
-        self._ask, self._network = ask, question.code_of
+    def __init__(self, request: Request, agent: str, workers: Path) -> None:
+        self._request_id = request.id
+        self._network = decoding.decode(request.body, CodeQuery).code_of
         self._agent, self._workers = agent, workers
-        self._is_told = False
+        self._is_sent = False
 
-    def tell(self, control: Control) -> None:
+    def respond(self, control: Control) -> None:
         """Compare the present files with those that were loaded."""
+        from flowctl.services import daemon_requests
         from flowctl.services.networks import edited_files
 
-        if not self._is_told:
+        if not self._is_sent:
             answer = edited_files.AgentResponse(agent=self._agent, codes=list(self._compare()))
-            self._is_told = True
-            control.store.log_requests.tell(self._ask.id, [msgspec.json.encode(answer).decode()])
+            self._is_sent = True
+            daemon_requests.respond(control.store, self._request_id, answer)
 
     def _compare(self) -> Iterator[Code]:
         from flowctl.services.networks.edited_files import Code

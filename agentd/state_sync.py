@@ -39,8 +39,8 @@ from flowctl.errors import (
     StateUnavailable,
 )
 from flowctl.model.cluster.fleet import Agent, Resources
-from flowctl.model.cluster.log_requests import Ask
 from flowctl.model.cluster.reports import AgentBeat, WorkerBeat
+from flowctl.model.cluster.requests import FOR_AGENTS, Request
 from flowctl.model.networks.reservations import NO_OFFER, Offer
 from flowctl.model.states import AgentStatus, Desired
 
@@ -75,7 +75,7 @@ class StateSync(threading.Thread):
         clock: Clock,
         folder: Path,
         offer: Callable[[], Offer] = lambda: NO_OFFER,
-        set_requests: Callable[[Sequence[Ask]], None] = lambda _asks: None,
+        set_requests: Callable[[Sequence[Request]], None] = lambda _requests: None,
     ) -> None:
         super().__init__(name="link", daemon=True)
         self._opener = opener
@@ -222,7 +222,7 @@ class StateSync(threading.Thread):
             return
         assignments = tuple(control.store.fleet.assignments(self._description.name))
         self._requested = _requested(control, self._description.name)
-        self._set_requests(control.store.log_requests.live(control.clock.now()))
+        self._set_requests(control.store.requests.open(FOR_AGENTS, control.clock.now()))
         self._revision, self._listed_at, self._outage = revision, now, ""
         self._reread_after = REREAD_INTERVAL * max(1.0, len(assignments) / 100)
         self._inbox.put(AssignmentsRead(assignments, self._requested))

@@ -15,9 +15,9 @@ RELEASED = "d716ef6ad955a072a3f8188dcf687d62991f405f"
 FOLDERS = ("flowctl", "agentd", "schedulerd", "systemd")
 
 
-def extract(folder: Path) -> Path:
-    """Write the released commit into a new folder, with the metadata that pip would have written."""
-    words = ["git", "archive", RELEASED, "pyproject.toml", *FOLDERS]
+def extract(folder: Path, commit: str = RELEASED) -> Path:
+    """Write a released commit into a new folder, with the metadata that pip would have written."""
+    words = ["git", "archive", commit, "pyproject.toml", *FOLDERS]
     archive = subprocess.run(words, cwd=ROOT, capture_output=True, check=False)
     if (ROOT / ".git" / "shallow").exists() and archive.returncode:
         pytest.skip("a shallow clone does not contain the released commit")

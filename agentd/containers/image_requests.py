@@ -7,10 +7,9 @@ import threading
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-import msgspec
-
+from flowctl import decoding
 from flowctl.errors import FlowError
-from flowctl.model.cluster.log_requests import Ask
+from flowctl.model.cluster.requests import ImageQuery, Request
 
 if TYPE_CHECKING:
     from flowctl.services.control import Control
@@ -23,18 +22,20 @@ FindImages = Callable[[float, bool], list[str]]
 class UnusedImages:
     """Reports the images once; a thread removes them, so that other requests need not wait."""
 
-    def __init__(self, ask: Ask, age: float, find: FindImages, *, agent: str, place: str) -> None:
-        self._ask, self._age, self._find = ask, age, find
+    def __init__(self, request: Request, find: FindImages, *, agent: str, place: str) -> None:
+        self._request_id, self._find = request.id, find
+        self._age = decoding.decode(request.body, ImageQuery).images_unused_for
         self._agent, self._place = agent, place
         self._thread: threading.Thread | None = None
         self._found: list[str] | None = None
 
-    def tell(self, control: Control) -> None:
+    def respond(self, control: Control) -> None:
         """Start the thread, and report what it has found."""
+        from flowctl.services import daemon_requests
         from flowctl.services.maintenance import unused_images
 
         if self._thread is None:
-            ordered = unused_images.ordered_age(control, self._ask.id)
+            ordered = unused_images.ordered_age(control, self._request_id)
             self._thread = threading.Thread(
                 target=self._run,
                 args=(ordered or self._age, ordered > 0),
@@ -46,7 +47,7 @@ class UnusedImages:
             answer = unused_images.Answer(
                 agent=self._agent, place=self._place, images=tuple(self._found)
             )
-            control.store.log_requests.tell(self._ask.id, [msgspec.json.encode(answer).decode()])
+            daemon_requests.respond(control.store, self._request_id, answer)
             self._found = None
 
     def _run(self, age: float, is_removal: bool) -> None:

@@ -10,6 +10,7 @@ from flowctl.errors import BrokerUnavailable
 from flowctl.model.calls.held_messages import HeldReport
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.cluster.reports import process_name
+from flowctl.model.cluster.requests import RequestKind
 from flowctl.services.control import Control
 
 log = logging.getLogger(__name__)
@@ -33,11 +34,14 @@ class BackupReporter:
         """Answer a new request. Call it before the first message is received, and after each change."""
         if self._control.settings.broker.startswith("embedded:"):
             return
-        requests = self._control.store.held_requests
-        request = requests.open_request()
+        store, now = self._control.store, self._control.clock.now()
+        found = store.requests.open([RequestKind.HELD_MESSAGES], now)
+        request = found[0].id if found else ""
         self.is_pending = request not in ("", self._answered)
         if not self.is_pending:
             return
+        from flowctl.services.daemon_requests import respond
+
         try:
             held = self._control.broker.take_held()
         except BrokerUnavailable as error:
@@ -52,8 +56,8 @@ class BackupReporter:
         )
         self._is_complete = False
         for start in range(0, len(held.messages), _TOGETHER):
-            requests.keep_held(held.messages[start : start + _TOGETHER])
-        if requests.report_held(request, report):
+            store.sent_messages.keep_held(held.messages[start : start + _TOGETHER])
+        if respond(store, request, report):
             self._answered, self._is_complete, self.is_pending = request, True, False
 
 

@@ -2,20 +2,17 @@
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Iterable, Iterator, Sequence
-from datetime import timedelta
 from typing import Any
 
-import msgspec
-
-from flowctl import decoding
 from flowctl.broker.base import Broker, QueuePosition, QueueSpec
 from flowctl.clock import Clock, time_left
 from flowctl.errors import BrokerUnavailable, NotFound, Refused
 from flowctl.model.calls.messages import Message
 from flowctl.model.cluster.queue_requests import QueueAction, QueueAnswer, QueueRequest, page_after
+from flowctl.model.cluster.requests import RequestKind
 from flowctl.model.networks.naming import is_trash
+from flowctl.services.daemon_requests import OpenRequest
 from flowctl.state.store import Store
 
 ACCEPTED, ANSWERED = 15.0, 600.0
@@ -23,8 +20,6 @@ ACCEPTED, ANSWERED = 15.0, 600.0
 SILENT = 60.0
 """Seconds without any leading scheduler after which an accepted request has failed."""
 PAGE = 500
-SHORTEST_PAUSE, LONGEST_PAUSE = 0.02, 0.2
-"""Seconds between checks for the answer."""
 
 
 class RequestedQueues:
@@ -105,41 +100,40 @@ class RequestedQueues:
         offset: int = 0,
     ) -> QueueAnswer:
         network = queues[0].partition(".")[0]
-        request = QueueRequest(
+        body = QueueRequest(
             act=act, network=network, queues=queues, ids=ids, limit=limit, offset=offset
         )
-        body = msgspec.json.encode(request).decode()
-        until = self._clock.now() + timedelta(seconds=ANSWERED)
-        request_id = self._store.queue_requests.put(body, until)
-        try:
-            answer = decoding.decode(self._wait(request_id), QueueAnswer)
-        finally:
-            self._store.queue_requests.end(request_id)
+        with OpenRequest(
+            self._store, self._clock, RequestKind.QUEUE, body, QueueAnswer, lifetime=ANSWERED
+        ) as request:
+            answer = self._wait(request)
         if answer.missing:
             raise NotFound("queue", answer.missing, message=answer.error, remedy=answer.remedy)
         if answer.error:
             raise Refused(answer.error, remedy=answer.remedy)
         return answer
 
-    def _wait(self, request_id: str) -> str:
-        began, pause, seconds = self._clock.monotonic(), threading.Event(), SHORTEST_PAUSE
-        lease, renewed_at = None, began
-        while True:
-            is_accepted, body = self._store.queue_requests.answers(request_id)
-            if body:
-                return body
+    def _wait(self, request: OpenRequest[QueueAnswer]) -> QueueAnswer:
+        began = renewed_at = self._clock.monotonic()
+        lease = None
+
+        def is_over(answers: list[QueueAnswer]) -> bool:
+            nonlocal lease, renewed_at
             now = self._clock.monotonic()
-            if now - began > time_left(ANSWERED if is_accepted else ACCEPTED):
-                raise BrokerUnavailable(
-                    "no scheduler answers; only a scheduler can manage queues for this account",
-                    remedy="start one with this version of flowctl; see flowctl status",
-                )
-            if is_accepted and (present := self._store.scheduling.lease()) != lease:
+            if answers or not self._store.requests.is_accepted(request.id):
+                return bool(answers) or now - began > time_left(ACCEPTED)
+            if (present := self._store.scheduling.lease()) != lease:
                 lease, renewed_at = present, now
-            if is_accepted and now - renewed_at > SILENT:
+            if now - renewed_at > SILENT:
                 raise BrokerUnavailable(
                     "the scheduler stopped during this request, which may have taken effect in part",
                     remedy="start a scheduler, then check the queue and repeat the command",
                 )
-            pause.wait(seconds)
-            seconds = min(2 * seconds, LONGEST_PAUSE)
+            return False
+
+        if answers := request.wait(is_over, ANSWERED):
+            return answers[0]
+        raise BrokerUnavailable(
+            "no scheduler answers; only a scheduler can manage queues for this account",
+            remedy="start one with this version of flowctl; see flowctl status",
+        )

@@ -122,6 +122,7 @@ class Schema(Repository):
     def drop(self) -> None:
         """Drop the tables and functions that flowctl has created, and the login roles of accounts."""
         from flowctl.state.accounts import account_sql
+        from flowctl.state.db import previous_release
         from flowctl.state.requests import sent_messages
 
         if not self._version():
@@ -131,9 +132,10 @@ class Schema(Repository):
         if table_name(tables.AccountRow) in own:
             account_sql.remove(self.database)
         sent_messages.remove(self.database)
+        previous_release.remove(self.database)
         for function in self._created(_FUNCTION):
             self.database.execute(f"DROP FUNCTION IF EXISTS {function}")
-        for name in map(table_name, reversed(ALL)):
+        for name in reversed(self._created(_TABLE)):
             if name in own:
                 self.database.execute(f'DROP TABLE "{name}"')
         self.database.execute(f"DROP TABLE {_VERSIONS}")
@@ -193,8 +195,9 @@ class Schema(Repository):
             postgres_commit.install(self.database)
         if last == wanted():
             from flowctl.state.accounts import account_sql
-            from flowctl.state.db import transaction_ids
+            from flowctl.state.db import previous_release, transaction_ids
 
+            previous_release.install(self.database)
             account_sql.refresh(self.database)
             transaction_ids.correct(self.database)
         return applied
@@ -218,7 +221,7 @@ class Schema(Repository):
     def _apply(self, number: int, name: str) -> str:
         driver = self.database.driver
         for statement in _statements(name, driver):
-            self.database.execute(statement)
+            self.database.cursor().execute(statement)  # without parameters, % is no placeholder
         one = driver.parameter
         self.database.execute(
             f"INSERT INTO {_VERSIONS} (version, name, applied_at) VALUES ({one}, {one}, {one})",

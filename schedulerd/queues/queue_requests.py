@@ -12,14 +12,11 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 
-import msgspec
-
 from flowctl import decoding
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import BrokerUnavailable, Denied, FlowError, NotFound, StateUnavailable
 from flowctl.failpoints import reach
 from flowctl.model.calls.messages import Message
-from flowctl.model.cluster.log_requests import Ask
 from flowctl.model.cluster.queue_requests import (
     MOST_BYTES,
     QueueAction,
@@ -27,8 +24,10 @@ from flowctl.model.cluster.queue_requests import (
     QueueRequest,
     size_of,
 )
+from flowctl.model.cluster.requests import Request
 from flowctl.model.networks.naming import is_trash, parked_queue
 from flowctl.services.control import Control
+from flowctl.services.daemon_requests import respond
 from flowctl.services.queues import queue_contents, queues
 from flowctl.services.queues.bulk_move import SLICE
 
@@ -46,7 +45,7 @@ class QueueRequests:
         self._control = control
         self._pool = ThreadPoolExecutor(THREADS, "queue-request")
         self._running: set[Future[None]] = set()
-        self._late: deque[tuple[str, str]] = deque()
+        self._late: deque[tuple[str, QueueAnswer]] = deque()
         """Answers that the database did not accept yet, by the ID of their request."""
         self._is_new = True
 
@@ -56,17 +55,17 @@ class QueueRequests:
         Raises:
             Conflict: another leader follows that of `term`.
         """
-        requests, now = self._control.store.queue_requests, self._control.clock.now()
+        requests, now = self._control.store.requests, self._control.clock.now()
         if self._is_new:
-            for ask in requests.unanswered(now):
-                self._submit(self._resume, ask)
+            for request in requests.unanswered(now):
+                self._submit(self._resume, request)
             self._is_new = False
         while self._late:
-            requests.answer(*self._late[0])
+            respond(self._control.store, *self._late[0])
             self._late.popleft()
         found = requests.accept(now, term)
-        for ask in found:
-            self._submit(self._carry_out, ask)
+        for request in found:
+            self._submit(self._carry_out, request)
         return len(found)
 
     @property
@@ -78,29 +77,30 @@ class QueueRequests:
         """Wait until all accepted requests are answered: the next leader takes others for interrupted."""
         wait(tuple(self._running), timeout)
 
-    def _submit(self, act: Callable[[QueueRequest], QueueAnswer], ask: Ask) -> None:
-        running = self._pool.submit(self._answer, act, ask)
+    def _submit(self, act: Callable[[QueueRequest], QueueAnswer], request: Request) -> None:
+        running = self._pool.submit(self._answer, act, request)
         self._running.add(running)
         running.add_done_callback(self._running.discard)
 
-    def _answer(self, act: Callable[[QueueRequest], QueueAnswer], ask: Ask) -> None:
+    def _answer(self, act: Callable[[QueueRequest], QueueAnswer], request: Request) -> None:
         try:
-            answer = act(decoding.decode(ask.body, QueueRequest))
+            answer = act(decoding.decode(request.body, QueueRequest))
         except NotFound as error:
             answer = QueueAnswer(error=error.message, remedy=error.remedy, missing=error.name)
         except FlowError as error:
             answer = QueueAnswer(error=error.message, remedy=error.remedy)
         except Exception as error:  # the account would wait for the answer
-            log.exception("request %s of %s failed", ask.id, ask.asker)
+            log.exception("request %s of %s failed", request.id, request.requester)
             answer = QueueAnswer(error=f"the scheduler failed: {error}", remedy="see its log")
-        text = msgspec.json.encode(answer).decode()
         try:
-            self._control.store.queue_requests.answer(ask.id, text)
+            respond(self._control.store, request.id, answer)
         except StateUnavailable as error:
-            log.warning("cannot answer request %s of %s yet: %s", ask.id, ask.asker, error)
-            self._late.append((ask.id, text))
+            log.warning(
+                "cannot answer request %s of %s yet: %s", request.id, request.requester, error
+            )
+            self._late.append((request.id, answer))
         except FlowError as error:
-            log.warning("cannot answer request %s of %s: %s", ask.id, ask.asker, error)
+            log.warning("cannot answer request %s of %s: %s", request.id, request.requester, error)
 
     def _resume(self, request: QueueRequest) -> QueueAnswer:
         """Carry out a request that an earlier leader has accepted and not answered."""

@@ -17,6 +17,7 @@ import psutil
 import pytest
 
 from flowctl.clock import SystemClock
+from flowctl.model.cluster.requests import FOR_AGENTS
 from flowctl.model.states import AgentStatus
 from tests.accounts import AccountCluster
 from tests.cluster import PATIENCE, Cluster, until
@@ -33,11 +34,10 @@ def spread(n): yield from range(n)
 def gathered(values): return values
 """
 FOLLOWER = """
-from datetime import timedelta
 from flowctl.__main__ import main
 from flowctl.services.logs import remote_logs
 
-remote_logs.LEASE, remote_logs._RENEW = timedelta(seconds=6), 1.0
+remote_logs.LIFETIME, remote_logs._RENEW = 6.0, 1.0
 main()
 """
 """`flowctl` whose requests for logs expire soon after it was killed."""
@@ -202,6 +202,6 @@ def test_logs_of_other_hosts_are_merged(cluster: Cluster, tmp_path: Path) -> Non
             follower.terminate()
             follower.communicate(timeout=PATIENCE)
         until(
-            lambda: not net.control.store.log_requests.live(SystemClock().now()),
+            lambda: not net.control.store.requests.open(FOR_AGENTS, SystemClock().now()),
             "nobody asks any more",
         )

@@ -61,7 +61,7 @@ class Cluster(cluster.Cluster):
         running.touch()
         try:
             self._in_history("send", "past.long", f'"{running}"')
-            self._await_rows("claim", 1)
+            self._await_rows("call_owner", 1, having="message")
             queued = self._in_history("send", "past.through", "--each", "-", stdin=values)
             self._in_history("cancel", *queued.split())
             yield
@@ -71,6 +71,9 @@ class Cluster(cluster.Cluster):
     def _in_history(self, *arguments: str, stdin: str = "") -> str:
         return self.flowctl("-n", "history", *arguments, stdin=stdin)
 
-    def _await_rows(self, table: str, count: int) -> None:
+    def _await_rows(self, table: str, count: int, having: str = "call_id") -> None:
+        def rows() -> int:
+            return sum(bool(row[having]) for row in control.store.dump()[table])
+
         with self.control() as control:
-            until(lambda: len(control.store.dump()[table]) >= count, f"rows in {table}", pause=1)
+            until(lambda: rows() >= count, f"rows in {table}", pause=1)

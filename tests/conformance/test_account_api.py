@@ -13,6 +13,7 @@ from flowctl.config.settings import load
 from flowctl.errors import Denied, Refused
 from flowctl.model.cluster.access import Role, Token
 from flowctl.model.cluster.queue_requests import QueueAction, QueueRequest
+from flowctl.model.cluster.requests import RequestKind
 from flowctl.services import change_log
 from flowctl.services.access import accounts, tokens
 from flowctl.services.cluster import locks, processors
@@ -89,8 +90,7 @@ def test_a_purge_is_in_the_history_once(team: Team, tmp_path: Path) -> None:
     with served(team, tmp_path) as control:
         ana = user(control, "ana", Role.OPERATOR)
         number = change_log.note(ana, "purge", "", (f"queue/{QUEUE}",), "", network="shop")
-        requests = ana.store.queue_requests
-        requests.end(requests.put(json.encode(wanted).decode(), stores.NOON.replace(year=9999)))
+        stores.add_request(ana.store, RequestKind.QUEUE, json.encode(wanted).decode())
         ana.store.journal.settle(number, "1 message deleted")
     assert [entry.who for entry in team.owner.journal.entries()] == ["ana (token)"]
 

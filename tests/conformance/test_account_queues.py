@@ -11,8 +11,8 @@ from msgspec import json, structs
 from flowctl.errors import StateDenied
 from flowctl.model.cluster.access import Right, Role
 from flowctl.model.cluster.journal import Entry, Shift
-from flowctl.model.cluster.log_requests import Ask
 from flowctl.model.cluster.queue_requests import QueueAction, QueueRequest
+from flowctl.model.cluster.requests import FOR_AGENTS, RequestKind
 from flowctl.model.networks.locks import Lock
 from flowctl.services.logs.logs import Filter
 from flowctl.state.store import Store
@@ -21,7 +21,7 @@ from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
 
 PARSE, STORE, OTHER = "shop.parse.rows", "shop.store.save", "orders.parse.rows"
-LATER = stores.NOON.replace(year=9999)
+QUEUE = RequestKind.QUEUE
 TRASH = f"{STORE}.trash.0123abcd"
 PEOPLE = {
     "viewer": {"role": Role.VIEWER},
@@ -92,7 +92,7 @@ def team(shared_postgres: PostgresServer) -> Iterator[Team]:
 
 def request(store: Store, act: str, *queues: str) -> str:
     wanted = QueueRequest(act=QueueAction(act), network=queues[0].split(".")[0], queues=queues)
-    return store.queue_requests.put(json.encode(wanted).decode(), LATER)
+    return stores.add_request(store, QUEUE, json.encode(wanted).decode())
 
 
 @pytest.mark.parametrize("name", PEOPLE)
@@ -101,7 +101,7 @@ def test_a_request_needs_the_right_to_it(team: Team, name: str) -> None:
     with team.store(f"queues_{name}") as store:
         for wanted in REQUESTS:
             try:
-                store.queue_requests.end(request(store, *wanted))
+                store.requests.end(request(store, *wanted), QUEUE)
                 accepted.add(wanted)
             except StateDenied:
                 continue
@@ -115,29 +115,36 @@ def test_only_the_account_that_asked_sees_the_answer(team: Team) -> None:
         team.store("queues_scheduler") as scheduler,
     ):
         made = request(store, "peek", STORE)
-        (accepted,) = scheduler.queue_requests.accept(stores.NOON)
-        assert (accepted.id, accepted.asker) == (made, "queues_guest")
-        scheduler.queue_requests.answer(made, '{"count": 1}')
-        assert store.queue_requests.answers(made) == (True, '{"count": 1}')
-        assert other.queue_requests.answers(made) == (False, "")
+        (accepted,) = scheduler.requests.accept(stores.NOON)
+        assert (accepted.id, accepted.requester) == (made, "queues_guest")
+        scheduler.requests.respond(made, ['{"count": 1}'])
+        assert (store.requests.is_accepted(made), other.requests.is_accepted(made)) == (True, False)
+        assert other.requests.take(made) == []
         assert not team.sql("queues_operator", "SELECT 1 FROM told")
-        with pytest.raises(psycopg2.errors.InsufficientPrivilege):
-            team.sql("queues_guest", "UPDATE ask SET body = '{}'")
-        store.queue_requests.end(made)
-    assert not team.owner.dump()["told"]
+        assert store.requests.take(made) == ['{"count": 1}']
+        forged = (
+            "UPDATE ask SET body = '{}'",
+            "UPDATE daemon_request SET body = '{}'",
+            "UPDATE daemon_request SET is_accepted = FALSE",
+            f"INSERT INTO daemon_response (request_id, body) VALUES ('{made}', '1')",
+            """INSERT INTO daemon_request VALUES ('x', 'logs', '{"network": "shop"}', '', 0, TRUE)""",
+        )
+        assert team.refusals("queues_guest", forged).keys() == set(forged)
+        store.requests.end(made, QUEUE)
+    assert not team.owner.dump()["daemon_request"]
 
 
 def test_no_request_is_accepted_where_none_is_checked(team: Team) -> None:
     """As in a database that an earlier version of flowctl has migrated."""
     team.sql(OWNER, "DROP FUNCTION flowctl_check_queue_request CASCADE")
     team.sql(OWNER, "COMMENT ON FUNCTION flowctl_may IS 'old'")
-    forged = """INSERT INTO ask VALUES ('queue/forged', '{"act": "purge", "queues": ["shop.store.save"]}',
-        session_user, 253402214400000000)"""
+    forged = """INSERT INTO daemon_request VALUES ('forged', 'queue',
+        '{"act": "purge", "queues": ["shop.store.save"]}', session_user, 253402214400000000)"""
     assert team.sql("queues_viewer", forged) == [(1,)]
-    assert not team.owner.queue_requests.accept(stores.NOON)
+    assert not team.owner.requests.accept(stores.NOON)
     team.owner.migrate()
-    assert team.owner.queue_requests.are_checked()
-    assert not team.owner.queue_requests.accept(stores.NOON)
+    assert team.owner.requests.are_checked()
+    assert not team.owner.requests.accept(stores.NOON)
     with pytest.raises(psycopg2.errors.InsufficientPrivilege, match="may not purge"):
         team.sql("queues_viewer", forged.replace("forged", "again"))
 
@@ -146,11 +153,11 @@ def test_the_scheduler_gets_what_was_checked(team: Team) -> None:
     """Readers of JSON differ in which of several equal keys they use."""
     body = '{"act": "purge", "act": "peek", "network": "shop", "queues": ["shop.store.save"]}'
     with team.store("queues_operator") as store:
-        made = store.queue_requests.put(body, LATER)
-        (ask,) = team.owner.queue_requests.accept(stores.NOON)
-        assert json.decode(ask.body) == {"act": "peek", "network": "shop", "queues": [STORE]}
-        assert ask.body.count("act") == 1
-        store.queue_requests.end(made)
+        made = stores.add_request(store, QUEUE, body)
+        (found,) = team.owner.requests.accept(stores.NOON)
+        assert json.decode(found.body) == {"act": "peek", "network": "shop", "queues": [STORE]}
+        assert found.body.count("act") == 1
+        store.requests.end(made, QUEUE)
 
 
 def test_removing_messages_is_in_the_history(team: Team) -> None:
@@ -192,11 +199,33 @@ def test_agents_send_no_logs_of_daemons_to_accounts_of_some_networks(
 ) -> None:
     """Daemons log about all networks."""
     wanted = json.encode(Filter(network="shop")).decode()
-    ask = Ask(id=f"logs-{name}", body=wanted, asker="elsewhere", expires_at=LATER)
     with team.store(f"queues_{name}") as store:
-        store.log_requests.put(ask, stores.NOON)
-        (found,) = team.owner.log_requests.live(stores.NOON)
+        made = stores.add_request(store, RequestKind.LOGS, wanted)
+        (found,) = team.owner.requests.open(FOR_AGENTS, stores.NOON)
         assert json.decode(found.body, type=Filter) == Filter(
             network="shop", only_workers=is_limited
         )
-        store.log_requests.end(ask.id)
+        store.requests.end(made, RequestKind.LOGS)
+
+
+@pytest.mark.parametrize(
+    ("kind", "body"),
+    [
+        (RequestKind.LOGS, '{"code_of": "shop"}'),
+        (RequestKind.EDITED_CODE, '{"network": "shop", "code_of": "orders"}'),
+        (RequestKind.UNUSED_IMAGES, '{"images_unused_for": 1}'),
+    ],
+)
+def test_an_account_of_some_networks_requests_nothing_of_others(
+    team: Team, kind: RequestKind, body: str
+) -> None:
+    with team.store("queues_guest") as store, pytest.raises(StateDenied, match="other networks"):
+        stores.add_request(store, kind, body)
+
+
+def test_a_request_cannot_pass_for_one_of_another_kind_by_its_id(team: Team) -> None:
+    """Schedulers of the previous release would carry it out, unchecked."""
+    with pytest.raises(psycopg2.errors.CheckViolation):
+        team.sql(
+            "queues_viewer", "INSERT INTO daemon_request VALUES ('queue/x', 'logs', '{}', '', 0)"
+        )

@@ -10,6 +10,7 @@ from flowctl.state import schema
 FOLDER = Path(schema.__file__).with_name("migrations")
 RELEASED = 14
 """The schema version of the first release; no program is older."""
+_CHANGES_NO_DATA = r"ALTER TABLE \w+ REPLICA IDENTITY FULL|LOCK TABLE [\w, ]+ MODE"
 _CASCADING = r"REFERENCES \w+ \([^)]*\) ON DELETE CASCADE ON UPDATE CASCADE"
 
 
@@ -41,7 +42,7 @@ def _adds(statement: str, tables: set[str], columns: set[tuple[str, str]]) -> bo
     if found := re.match(r"UPDATE (\w+) SET (\w+ =.*)", statement):
         assigned = re.findall(r'(?:^|,) ?"?(\w+)"? ?=', found[2])
         return all((found[1], name) in columns for name in assigned)
-    return bool(re.fullmatch(r"\$\{postgres\} ALTER TABLE \w+ REPLICA IDENTITY FULL", statement))
+    return bool(re.fullmatch(rf"\$\{{postgres\}} ({_CHANGES_NO_DATA})", statement))
 
 
 def test_a_migration_only_adds_or_names_the_oldest_program_that_can_use_it() -> None:

@@ -64,5 +64,5 @@ def test_a_killed_scheduler_leaves_no_request_without_an_answer(
         assert marker.exists()
         assert scheduler.starts == 4
         assert control.broker.depth([SOURCE])[SOURCE].ready == 0
-        assert not control.store.dump()["ask"]
+        assert not control.store.dump()["daemon_request"]
         control.broker.delete_all([SOURCE, TARGET])

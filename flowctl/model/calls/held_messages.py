@@ -22,8 +22,8 @@ class HeldReport(Struct, frozen=True, kw_only=True):
     """The answer of a worker to a backup, after it has stored copies of the messages that it holds."""
 
     agent: str
-    process: str = ""
-    """The worker and its process ID; empty in the reports of earlier agents, which answer every request."""
+    process: str
+    """The worker and its process ID."""
     queues: tuple[str, ...] = ()
     """The queues that it consumes."""
     returned: dict[str, str] = {}

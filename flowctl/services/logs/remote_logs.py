@@ -1,37 +1,32 @@
 """Logs of other hosts, which their agents send while a client follows them.
 
-A request is a row with a lease in the state database, so agents notice it like any other change, and it
-expires half a minute after the client stops renewing it. An agent that shares the log directory with the
-client sends nothing.
+The request expires half a minute after the client stops renewing it. An agent that shares the log directory
+with the client sends nothing.
 """
 
 from __future__ import annotations
 
 import os
-import threading
 from collections.abc import Iterator, Sequence
-from datetime import timedelta
 from pathlib import Path
 
 import msgspec
 
 from flowctl import decoding
-from flowctl.model.cluster.log_requests import Ask
-from flowctl.model.ids import new_id
+from flowctl.model.cluster.requests import Request, RequestKind
 from flowctl.model.states import AgentStatus
 from flowctl.services.control import Control
+from flowctl.services.daemon_requests import OpenRequest, respond
 from flowctl.services.logs import logs
 from flowctl.services.logs.log_tail import Piece, Tail
 from flowctl.services.logs.logs import Filter, Line, in_order, matcher
 
-LEASE = timedelta(seconds=30)
-_RENEW = 5.0
-"""Seconds between renewals of the lease."""
+LIFETIME, _RENEW = 30.0, 5.0
+"""Seconds after which a request expires, and between its renewals."""
 SIGN = 1.0
 """Seconds after which an agent without new lines sends an empty report."""
 QUIET = 2.5
 """Seconds without a report after which an agent counts as delayed."""
-_PAUSE = 0.2
 _LETTER_LINES = 400
 """Maximum number of lines in a report."""
 
@@ -51,7 +46,6 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the requesting client reads the same files itself."""
 
 
-_REPORT = decoding.json_decoder(Report)
 _FILTER = decoding.json_decoder(Filter)
 
 
@@ -69,24 +63,23 @@ def place(folder: Path) -> str:
 class LogResponse:
     """The response of an agent to one request; not thread-safe."""
 
-    def __init__(self, ask: Ask, agent: str, folder: Path) -> None:
-        self.ask = ask
+    def __init__(self, request: Request, agent: str, folder: Path) -> None:
+        self._request_id = request.id
         self._agent = agent
-        self._wanted = _FILTER.decode(ask.body)
+        self._wanted = _FILTER.decode(request.body)
         self._tail = Tail(self._wanted)
         self._place = place(folder)
-        self._same = ask.asker == self._place
-        self._told_at = -SIGN
+        self._same = request.requester == self._place
+        self._sent_at = -SIGN
 
-    def tell(self, control: Control) -> None:
+    def respond(self, control: Control) -> None:
         """Send new lines, or an empty report if there are none."""
         now = control.clock.monotonic()
-        reports = [] if self._same and self._told_at > 0 else list(self._reports(control))
+        reports = [] if self._same and self._sent_at > 0 else list(self._reports(control))
         is_news = any(report.lines or report.dropped for report in reports)
-        if reports and (is_news or now >= self._told_at + SIGN):
-            bodies = [msgspec.json.encode(report).decode() for report in reports]
-            control.store.log_requests.tell(self.ask.id, bodies)
-            self._told_at = now
+        if reports and (is_news or now >= self._sent_at + SIGN):
+            respond(control.store, self._request_id, *reports)
+            self._sent_at = now
 
     def _reports(self, control: Control) -> Iterator[Report]:
         if self._same:
@@ -109,11 +102,10 @@ class LogResponse:
 class Hosts:
     """The responses of the agents of other hosts; created by `ask`. Not thread-safe."""
 
-    def __init__(self, ask: Ask, expected: Sequence[str], now: float) -> None:
-        self._ask, self._is_asked = ask, bool(expected)
+    def __init__(self, request: OpenRequest[Report], expected: Sequence[str], now: float) -> None:
+        self._request, self._is_sent = request, bool(expected)
         self._heard = dict.fromkeys(expected, now)
         """When each agent last responded."""
-        self._whole: set[str] = set()
         self._speakers: dict[str, str] = {}
         """The agent whose reports are used, by folder."""
         self._renewed_at = now
@@ -121,12 +113,12 @@ class Hosts:
     def take(self, control: Control) -> Piece:
         """Return the new lines, and the delay of the slowest host."""
         now = control.clock.monotonic()
-        reports: list[Report] = []
-        if self._heard:
-            self._renew(control, now)
-            reports = [
-                _REPORT.decode(body) for body in control.store.log_requests.take(self._ask.id)
-            ]
+        if self._heard and now >= self._renewed_at + _RENEW:
+            self._renewed_at = now
+            self._request.renew()
+        return self._piece(self._request.take() if self._heard else [], now)
+
+    def _piece(self, reports: list[Report], now: float) -> Piece:
         reports = [report for report in reports if self._is_news(report, now)]
         quiet = max((now - at for at in self._heard.values()), default=0.0)
         return Piece(
@@ -137,14 +129,6 @@ class Hosts:
             lag=quiet if quiet > QUIET else 0.0,
         )
 
-    def _renew(self, control: Control, now: float) -> None:
-        if now < self._renewed_at + _RENEW:
-            return
-        self._renewed_at, until = now, control.clock.now() + LEASE
-        if not control.store.log_requests.renew(self._ask.id, until):
-            ask = msgspec.structs.replace(self._ask, expires_at=until)
-            control.store.log_requests.put(ask, control.clock.now())
-
     def _is_news(self, report: Report, now: float) -> bool:
         """Record the report; return whether no other agent sends the same folder."""
         if report.same:
@@ -154,26 +138,25 @@ class Hosts:
         if now - self._heard.get(speaker, 0.0) > QUIET:
             speaker = self._speakers[report.place] = report.agent
         self._heard[report.agent] = now
-        if report.whole:
-            self._whole.add(report.agent)
         return speaker == report.agent
 
     def gather(self, control: Control, seconds: float) -> tuple[list[Line], list[str]]:
         """Return the logs of all agents, and the agents that did not respond in time."""
-        lines: list[Line] = []
-        pause = threading.Event()
-        ends = control.clock.monotonic() + seconds
-        while missing := sorted(set(self._heard) - self._whole):
-            lines += self.take(control).lines
-            if control.clock.monotonic() >= ends:
-                return lines, missing
-            pause.wait(_PAUSE)
-        return lines, []
+        if not self._heard:
+            return [], []
+        reports = self._request.wait(lambda reports: not self._missing(reports), seconds)
+        missing = self._missing(reports)
+        return list(self._piece(reports, control.clock.monotonic()).lines), missing
 
-    def end(self, control: Control) -> None:
+    def _missing(self, reports: list[Report]) -> list[str]:
+        """Return the agents that have not sent all their existing lines."""
+        agents = {*self._heard, *(report.agent for report in reports)}
+        return sorted(agents - {report.agent for report in reports if report.whole})
+
+    def end(self) -> None:
         """End the request."""
-        if self._is_asked:
-            control.store.log_requests.end(self._ask.id)
+        if self._is_sent:
+            self._request.end()
 
 
 def ask(control: Control, wanted: Filter) -> Hosts:
@@ -184,17 +167,19 @@ def ask(control: Control, wanted: Filter) -> Hosts:
     Raises:
         StateUnavailable: the database does not answer.
     """
-    clock = control.clock
-    question = Ask(
-        id=new_id(),
-        body=msgspec.json.encode(wanted).decode(),
-        asker=place(control.settings.paths.logs),
-        expires_at=clock.now() + LEASE,
+    request = OpenRequest(
+        control.store,
+        control.clock,
+        RequestKind.LOGS,
+        wanted,
+        Report,
+        lifetime=LIFETIME,
+        requester=place(control.settings.paths.logs),
     )
     expected = [] if control.settings.state.startswith("sqlite:") else _running(control)
     if expected:
-        control.store.log_requests.put(question, clock.now())
-    return Hosts(question, expected, clock.monotonic())
+        request.send()
+    return Hosts(request, expected, control.clock.monotonic())
 
 
 def _running(control: Control) -> list[str]:

@@ -38,8 +38,8 @@ from flowctl.services.queues import orphaned_queues, queues
 from flowctl.services.waiting import ConditionState, until
 from flowctl.state.backup.dump_format import DumpReader, Header, TableHeader
 from flowctl.state.backup.dumps import Loaded
-from flowctl.state.requests.held_messages import LEASE
 from flowctl.state.requests.message_spool import MessageSpool
+from flowctl.state.requests.sent_messages import LEASE
 from flowctl.text import texts
 from flowctl.text.formatting import plural, size
 
@@ -139,7 +139,7 @@ def _read_queues(control: Control, messages: MessageSpool, report: Progress) -> 
     # Queues without a consumer too: workers cancel theirs while all of their executors are in long calls.
     _copy(control, names, messages, report)
     workers.complete(names, lambda some: _copy(control, some, messages, report), messages.contains)
-    control.store.held_requests.end_request()
+    workers.end()
     _wait_for_calls(control, messages, report)
 
 

@@ -18,8 +18,11 @@ from collections.abc import Callable, Collection
 from flowctl.errors import TimedOut
 from flowctl.model.calls.held_messages import HeldReport
 from flowctl.model.cluster.reports import process_name
+from flowctl.model.cluster.requests import RequestKind
 from flowctl.services.control import Control
+from flowctl.services.daemon_requests import OpenRequest
 from flowctl.services.waiting import ConditionState, until
+from flowctl.state.requests.sent_messages import LEASE
 from flowctl.text.formatting import plural
 
 ANSWER = 120.0
@@ -37,6 +40,7 @@ class WorkerSurvey:
         self._control, self._report = control, report
         self._queues: dict[str, tuple[str, ...]] = {}
         """The queues of each process that answered the last request."""
+        self._request = self._new_request()
 
     def ask(self) -> tuple[dict[str, str], set[str]]:
         """Have all workers store their messages, and return what happened since the last request.
@@ -47,7 +51,8 @@ class WorkerSurvey:
             TimedOut: a worker does not answer.
         """
         self._report("asking workers for their messages")
-        late = self._control.store.held_requests.ask_workers()
+        self._request = self._new_request()
+        late = self._request.replace_others()
         answers = self._answers()
         known = self._queues | {answer.process: answer.queues for answer in late}
         self._queues = {answer.process: answer.queues for answer in answers}
@@ -58,6 +63,10 @@ class WorkerSurvey:
             if not answer.is_complete:
                 unknown.update(answer.queues)
         return returned, unknown
+
+    def end(self) -> None:
+        """End the last request."""
+        self._request.end()
 
     def have_all_answered(self) -> bool:
         """Return whether all workers answered the last request: those of the first release do not."""
@@ -102,24 +111,27 @@ class WorkerSurvey:
         end = clock.monotonic() + RETURNED_WITHIN
         until(lambda: ConditionState(clock.monotonic() >= end, ""), clock)
 
+    def _new_request(self) -> OpenRequest[HeldReport]:
+        """Return a request that is renewed with the lease of the backup."""
+        store, clock = self._control.store, self._control.clock
+        return OpenRequest(store, clock, RequestKind.HELD_MESSAGES, {}, HeldReport, lifetime=LEASE)
+
     def _answers(self) -> list[HeldReport]:
-        store, answers = self._control.store, list[HeldReport]()
         silent: list[str] = []
 
-        def look() -> ConditionState:
-            nonlocal silent
-            answers.extend(store.held_requests.take_reports())
-            left = store.traffic.confirmations.processes() - {answer.process for answer in answers}
-            silent = sorted(process.rpartition(":")[0] for process in left)
+        def is_complete(answers: list[HeldReport]) -> bool:
+            left = self._control.store.worker_reports.processes() - {
+                answer.process for answer in answers
+            }
+            silent[:] = sorted(process.rpartition(":")[0] for process in left)
             if silent:
                 self._report(f"waiting for {plural(len(silent), 'worker')}")
-            return ConditionState(not silent, "")
+            return not silent
 
-        try:
-            until(look, self._control.clock, timeout=ANSWER)
-        except TimedOut as error:
+        answers = self._request.wait(is_complete, ANSWER)
+        if silent:
             raise TimedOut(
                 f"the backup is incomplete: no answer within {ANSWER:g} s from {', '.join(silent)}",
                 remedy="see `flowctl status`; restart or stop the processor, and repeat the backup",
-            ) from error
+            )
         return answers

@@ -9,12 +9,11 @@ from __future__ import annotations
 
 from msgspec import Struct
 
+from flowctl.model.cluster.requests import ImageQuery, RequestKind
 from flowctl.model.cluster.retention import Age
-from flowctl.model.ids import new_id
 from flowctl.model.states import AgentStatus
-from flowctl.services import agent_questions
-from flowctl.services.agent_questions import Question
 from flowctl.services.control import Control
+from flowctl.services.daemon_requests import OpenRequest, from_agents
 
 KIND = "images"
 LEAST_AGE = 2 * 3600.0
@@ -64,18 +63,17 @@ def collect(control: Control, age: float, *, is_dry_run: bool = False) -> Unused
     if not asked:
         return Unused()
     age = max(age, LEAST_AGE)
-    request, question = new_id(), Question(images_unused_for=age)
+    kind, query = RequestKind.UNUSED_IMAGES, ImageQuery(age)
+    request = OpenRequest(control.store, control.clock, kind, query, Answer, lifetime=2 * PATIENCE)
     if not is_dry_run:
         control.may_write()
-        order = Age(kind=_order(request), seconds=age, who=control.who or "unknown")
+        order = Age(kind=_order(request.id), seconds=age, who=control.who or "unknown")
         control.store.retention.say(order)
     try:
-        answers = agent_questions.ask(
-            control, question, asked, Answer, patience=PATIENCE, question_id=request
-        )
+        answers = from_agents(request, asked, PATIENCE)
     finally:
         if not is_dry_run:
-            control.store.retention.take_back(_order(request))
+            control.store.retention.take_back(_order(request.id))
     known = [answer for answer in answers if answer.images is not None]
     found = {(answer.place, image) for answer in known for image in answer.images or ()}
     silent = asked - {answer.agent for answer in known}

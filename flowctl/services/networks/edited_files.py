@@ -10,11 +10,11 @@ from collections.abc import Iterable, Iterator
 
 from msgspec import Struct
 
+from flowctl.model.cluster.requests import CodeQuery, RequestKind
 from flowctl.model.networks.flow import ProcessorSpec, SourceKind
 from flowctl.model.states import AgentStatus
-from flowctl.services import agent_questions
-from flowctl.services.agent_questions import Question
 from flowctl.services.control import Control
+from flowctl.services.daemon_requests import OpenRequest, from_agents
 from flowctl.text.formatting import first_of
 
 PATIENCE = 5.0
@@ -63,8 +63,11 @@ def ask(control: Control, network: str, processors: Iterable[ProcessorSpec]) -> 
     agents = _serving(control, network, names) if names else set()
     if not agents:
         return Edited()
-    question = Question(code_of=network)
-    answers = agent_questions.ask(control, question, agents, AgentResponse, patience=PATIENCE)
+    kind, query = RequestKind.EDITED_CODE, CodeQuery(network)
+    request = OpenRequest(
+        control.store, control.clock, kind, query, AgentResponse, lifetime=2 * PATIENCE
+    )
+    answers = from_agents(request, agents, PATIENCE)
     silent = agents - {answer.agent for answer in answers}
     return _summarize(answers, names, silent)
 

@@ -1,6 +1,6 @@
 """The SQL that binds accounts of agents to hosts: each writes only for hosts that report with it.
 
-The first heartbeat of a host with an account writes a lease `host/ACCOUNT/HOST`. Workers outlive their
+The first heartbeat of a host with an account adds a row to `account_host`. Workers outlive their
 agent, so the account that they use keeps its hosts when an agent gets another one.
 """
 
@@ -29,8 +29,7 @@ FUNCTIONS = """
 DO $$
 BEGIN
     IF to_regprocedure('flowctl_hosts()') IS NULL THEN
-        INSERT INTO lease (name, holder, term, expires_at)
-        SELECT 'host/' || name || '/', '*', 0, 0 FROM account WHERE role = 'agent'
+        INSERT INTO account_host SELECT name, '*' FROM account WHERE role = 'agent'
         ON CONFLICT DO NOTHING;
     END IF;
 END
@@ -44,8 +43,7 @@ BEGIN
     IF NOT EXISTS (SELECT 1 FROM account WHERE name = session_user::text AND role = 'agent') THEN
         RETURN NULL;
     END IF;
-    SELECT array_agg(holder) INTO mine FROM lease
-    WHERE name >= 'host/' || session_user || '/' AND name < 'host/' || session_user || '0';
+    SELECT array_agg(host) INTO mine FROM account_host WHERE account = session_user::text;
     RETURN CASE WHEN '*' = ANY (mine) THEN NULL ELSE array_append(mine, '') END;
 END
 $$;
@@ -55,8 +53,8 @@ CREATE OR REPLACE FUNCTION flowctl_is_free_host(host text) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
 BEGIN
     RETURN NOT EXISTS (SELECT 1 FROM agent WHERE name = host) OR NOT EXISTS (
-        SELECT 1 FROM account JOIN lease ON lease.name = 'host/' || account.name || '/' || host
-        WHERE account.role = 'agent' AND account.name <> session_user::text
+        SELECT 1 FROM account JOIN account_host AS bound ON bound.account = account.name
+        WHERE bound.host = $1 AND account.role = 'agent' AND account.name <> session_user::text
     );
 END
 $$;
@@ -64,34 +62,33 @@ $$;
 CREATE OR REPLACE FUNCTION flowctl_check_host() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
 DECLARE
-    host text := CASE TG_TABLE_NAME WHEN 'node' THEN regexp_replace(NEW.name, '[.]node$', '') ELSE NEW.name END;
-    claimed text := 'host/' || session_user || '/' || host;
+    reported text := CASE TG_TABLE_NAME WHEN 'node' THEN regexp_replace(NEW.name, '[.]node$', '') ELSE NEW.name END;
 BEGIN
-    IF EXISTS (SELECT 1 FROM lease WHERE name = claimed) THEN
+    IF EXISTS (SELECT 1 FROM account_host WHERE account = session_user::text AND host = reported) THEN
         RETURN NEW;
     END IF;
     -- A new account may replace the one that a host had before.
-    IF flowctl_hosts() <> ARRAY[''] AND NOT flowctl_is_free_host(host) THEN
+    IF flowctl_hosts() <> ARRAY[''] AND NOT flowctl_is_free_host(reported) THEN
         RAISE insufficient_privilege USING
-            MESSAGE = format('account %s belongs to another host than %s', session_user, host),
+            MESSAGE = format('account %s belongs to another host than %s', session_user, reported),
             HINT = format('add an account for %s, or release this one: flowctl user passwd %s',
-                host, session_user);
+                reported, session_user);
     END IF;
     -- Hosts with changing names may share an account: forget those that were removed.
-    DELETE FROM lease WHERE name IN (
-        SELECT held.name FROM lease AS held
-        WHERE held.name >= 'host/' || session_user || '/' AND held.name < 'host/' || session_user || '0'
-            AND held.holder NOT IN ('*', host) AND NOT EXISTS (SELECT 1 FROM agent WHERE agent.name = held.holder)
+    DELETE FROM account_host WHERE (account, host) IN (
+        SELECT account, host FROM account_host
+        WHERE account = session_user::text AND host NOT IN ('*', reported)
+            AND NOT EXISTS (SELECT 1 FROM agent WHERE agent.name = host)
         FOR UPDATE SKIP LOCKED
     );
-    INSERT INTO lease (name, holder, term, expires_at) VALUES (claimed, host, 0, 0) ON CONFLICT DO NOTHING;
+    INSERT INTO account_host VALUES (session_user, reported) ON CONFLICT DO NOTHING;
     RETURN NEW;
 END
 $$;
 
 CREATE OR REPLACE FUNCTION flowctl_release_hosts(who text) RETURNS void
 LANGUAGE sql SET search_path = @schema, pg_temp AS $$
-    DELETE FROM lease WHERE name >= 'host/' || who || '/' AND name < 'host/' || who || '0'
+    DELETE FROM account_host WHERE account = who
 $$;
 
 REVOKE EXECUTE ON FUNCTION flowctl_release_hosts FROM PUBLIC;

@@ -14,7 +14,7 @@ DECLARE
     discards boolean := act IN ('purge', 'remove') OR act = 'move' AND queues[2] ~ trash;
     held object_lock;
 BEGIN
-    NEW.asker := session_user;
+    NEW.requester := session_user;
     NEW.body := request::text;  -- what was checked: without repeated keys
     IF cardinality(queues) = 0 OR places && '{flowctl,amq}' OR NOT places <@ COALESCE(flowctl_networks(), places)
         OR NOT (flowctl_may('operate') OR act IN ('declare', 'move', 'delete', 'empty') AND flowctl_may('develop')
@@ -85,12 +85,12 @@ BEGIN
 END
 $$;
 
-DROP TRIGGER IF EXISTS flowctl_logs ON ask;
-CREATE TRIGGER flowctl_logs BEFORE INSERT ON ask
-FOR EACH ROW WHEN (NEW.id NOT LIKE 'queue/%') EXECUTE FUNCTION flowctl_limit_logs();
+DROP TRIGGER IF EXISTS flowctl_logs ON daemon_request;
+CREATE TRIGGER flowctl_logs BEFORE INSERT ON daemon_request
+FOR EACH ROW WHEN (NEW.kind <> 'queue') EXECUTE FUNCTION flowctl_limit_logs();
 """
 
-UNCHECKED = "DELETE FROM ask WHERE id LIKE 'queue/%';"
+UNCHECKED = "DELETE FROM daemon_request WHERE kind = 'queue';"
 """Deletes requests that were made before the trigger existed; it locks the table until the end."""
 
 REMOVED = """

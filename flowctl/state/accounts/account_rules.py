@@ -12,6 +12,7 @@ from typing import NamedTuple
 from flowctl.model.calls.call_events import BATCH, ORPHANED, STARTED
 from flowctl.model.cluster.event_documents import EMITTED
 from flowctl.state.accounts.account_hosts import CONTINUED, HAS_FUNCTIONS, HOSTS, OF_HOST, reports
+from flowctl.state.db import previous_release
 
 NETWORKS = "((SELECT flowctl_networks())::text[])"
 """The networks of the present account; NULL if it is not limited. Evaluated once per statement."""
@@ -97,6 +98,9 @@ _CANVAS = {
     "administer": "DELETE",
 }
 """A sender starts a canvas, workers continue it, the scheduler fails it when a step expires, and it is deleted with its calls."""
+_OF_WORKER = rf"substring(worker FROM '[.]([^.]+)[.][^.]+[.]worker[.]\d') = ANY ({NETWORKS})"
+"""The name of a worker contains its network."""
+_END_CLAIM = "UPDATE (queue, message)"
 _STAMP = "receipt, updated_at"
 
 RULES: dict[str, Rule] = {
@@ -255,12 +259,16 @@ RULES: dict[str, Rule] = {
         reads="operate",
         payloads=("message",),
     ),
-    "claim": Rule(
-        _begins("queue"),
-        {"send": "DELETE", "develop": "DELETE", "agent": _ALL, "scheduler": "DELETE"},
+    # Workers lease and claim calls; others only end claims.
+    "call_owner": Rule(
+        _limited(
+            f"CASE queue WHEN '' THEN worker = '' OR {_OF_WORKER} ELSE {_begins('queue')} END"
+        ),
+        {"send": _END_CLAIM, "develop": _END_CLAIM, "agent": _ALL, "scheduler": _END_CLAIM},
         payloads=("message",),
         # Otherwise the message of a running call would be lost with its worker.
-        limits={"DELETE": f"{_NO_PERSON} OR flowctl_may('develop')"},
+        limits={"UPDATE": f"{_NO_PERSON} OR flowctl_may('develop')"},
+        updated="queue = '' OR (SELECT flowctl_may('agent'))",
     ),
     "cancel": Rule(
         _refers("cancel.call_id", "call", "id"),
@@ -348,19 +356,10 @@ RULES: dict[str, Rule] = {
             "SELECT": f"NOT (SELECT flowctl_hides_payloads()) OR kind <> 'call' OR action NOT IN {EMITTED}",
         },
     ),
-    # Workers lease calls; "leader" belongs to schedulers, and `account_hosts.py` writes those of hosts.
-    # The holders of all others are workers, whose names contain their network.
-    "lease": Rule(
-        _limited(
-            "name = 'leader' OR"
-            rf" substring(holder FROM '[.]([^.]+)[.][^.]+[.]worker[.]\d') = ANY ({NETWORKS})"
-        ),
-        {"agent": _ALL, "scheduler": _ALL},
-        limits=dict.fromkeys(
-            ("INSERT", "UPDATE", "DELETE"),
-            "name NOT LIKE 'host/%' AND (name <> 'leader' OR flowctl_may('scheduler'))",
-        ),
-    ),
+    "lease": Rule(_limited("name = 'leader'"), {"scheduler": _ALL}),
+    "worker_report": Rule(_named("network"), {"agent": _ALL}, checks=_limited(_OF_WORKER)),
+    # Only the functions of `account_hosts.py` write it.
+    "account_host": Rule(f"{NETWORKS} IS NULL", {}),
     "fire": Rule(
         _begins("socket"),
         {
@@ -410,19 +409,19 @@ RULES: dict[str, Rule] = {
     "rulebook": Rule("", {"administer": "INSERT, DELETE"}),
     # Agents answer with the lines of this network, or whether its code was edited; schedulers with messages
     # of queues, which only the account sees that requested them.
-    "ask": Rule(
+    "daemon_request": Rule(
         "("
-        + _limited(
-            "COALESCE(NULLIF(body::json ->> 'network', ''), body::json ->> 'code_of', '')"
-            f" = ANY ({NETWORKS})"
-        )
-        + ") AND (id NOT LIKE 'queue/%' OR asker = session_user::text OR (SELECT flowctl_may('scheduler')))",
-        {"read": "INSERT, UPDATE (expires_at), DELETE"},
+        + _named("(body::json ->> CASE kind WHEN 'edited_code' THEN 'code_of' ELSE 'network' END)")
+        + ") AND (kind <> 'queue' OR requester = session_user::text OR (SELECT flowctl_may('scheduler')))",
+        {
+            "read": "INSERT (id, kind, body, requester, expires_at), UPDATE (expires_at), DELETE",
+            "scheduler": "UPDATE (is_accepted)",
+        },
     ),
-    "told": Rule(
-        f"ask_id NOT LIKE 'queue/%' AND {NETWORKS} IS NULL"
-        " OR EXISTS (SELECT 1 FROM ask WHERE ask.id = told.ask_id)",
+    "daemon_response": Rule(
+        "EXISTS (SELECT 1 FROM daemon_request AS request WHERE request.id = request_id)",
         {"read": "DELETE", "agent": "INSERT", "scheduler": "INSERT"},
         limits={"INSERT": f"{HOSTS} IS NULL OR " + reports("COALESCE(body::json ->> 'agent', '')")},
     ),
 }
+RULES |= {table: Rule(**rule) for table, rule in previous_release.ACCOUNT_RULES.items()}

@@ -26,7 +26,7 @@ from flowctl.state.accounts import (
     account_triggers,
 )
 from flowctl.state.accounts.account_rules import RULES
-from flowctl.state.db import account_payloads
+from flowctl.state.db import account_payloads, previous_release
 from flowctl.state.db.database import Database
 
 LOCK = "LOCK TABLE account IN SHARE ROW EXCLUSIVE MODE;"
@@ -273,6 +273,7 @@ def _statements() -> str:
             account_queues.FUNCTIONS,
             *_of_tables(),
             *account_triggers.triggers(),
+            previous_release.ACCOUNT_SQL,
             account_queues.UNCHECKED,
         )
     )
@@ -282,7 +283,7 @@ def _filled(text: str, schema: str) -> str:
     """Return statements with the values for a schema."""
     values = {
         "@schema": schema,
-        "@leases": f"{schema}.lease".replace("'", "''"),
+        "@responses": f"{schema}.daemon_response".replace("'", "''"),
         "@nodes": f"{schema}.node".replace("'", "''"),
         "@mark": account_roles.MARK,
         "@rights": {role: sorted(rights | ({role} & DAEMONS)) for role, rights in RIGHTS.items()},

@@ -277,8 +277,8 @@ DROP FUNCTION IF EXISTS flowctl_check_locks, flowctl_check_processor, flowctl_ch
 DROP FUNCTION IF EXISTS flowctl_is_operation(journal, jsonb) CASCADE;
 """
 
-_PEOPLE = "NOT has_table_privilege(session_user, '@leases', 'UPDATE')"
-"""Daemons and the owner may change leases: for them no function is called. Rows deleted by a cascade are
+_PEOPLE = "NOT has_table_privilege(session_user, '@responses', 'INSERT')"
+"""Daemons and the owner may respond to requests: for them no function is called. Rows deleted by a cascade are
 written as the owner, but by the same session user."""
 _AGENTS = (
     "has_table_privilege(session_user, '@nodes', 'INSERT')"
@@ -365,10 +365,10 @@ _TRIGGERS = {
     "flowctl_history_value": (_recorded("secret", "UPDATE")._replace(condition=_SAME_KEY),),
     "flowctl_queues": (
         _Trigger(
-            "ask",
-            "BEFORE INSERT OR UPDATE OF id, body, asker",
+            "daemon_request",
+            "BEFORE INSERT OR UPDATE OF kind, body, requester",
             "flowctl_check_queue_request()",
-            f"NEW.id LIKE 'queue/%' AND ({_PEOPLE} OR {_AGENTS})",
+            f"NEW.kind = 'queue' AND ({_PEOPLE} OR {_AGENTS})",
         ),
     ),
     "flowctl_host": (

@@ -183,9 +183,7 @@ class Accounts(Repository):
     @reading
     def hosts(self) -> list[tuple[str, str]]:
         """Return the name of each account of agents with each host that has reported with it."""
-        query = (
-            "SELECT split_part(name, '/', 2), holder FROM lease WHERE starts_with(name, 'host/')"
-        )
+        query = "SELECT account, host FROM account_host"
         return list(self.database.execute(query).fetchall()) if self._is_served else []
 
     @writing

@@ -24,8 +24,8 @@ _FAILED = 500
 _INCLUDED = frozenset(
     {
         "counter", "network", "agent_spec", "object_lock", "processor", "task", "socket", "plug",
-        "node", "agent", "deployment", "worker", "lease", "alert", "rulebook", "retention",
-        *_LIMITS,
+        "node", "agent", "deployment", "worker", "worker_report", "lease", "alert", "rulebook",
+        "retention", *_LIMITS,
     }
 )  # fmt: skip
 """All others contain accounts, secrets, payloads, or messages between programs."""

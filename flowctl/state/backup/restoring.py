@@ -83,15 +83,16 @@ def release(database: Database, at: datetime) -> int:
     Such calls were accepted after the backup had begun. Their records are deleted, so that a repeated
     message runs.
     """
-    # Those of hosts bind agents to their accounts.
-    database.execute("DELETE FROM lease WHERE name <> 'leader' AND substr(name, 1, 5) <> 'host/'")
+    database.execute("DELETE FROM worker_report")
+    database.execute("DELETE FROM call_owner WHERE queue = ''")
+    delete(database, LeaseRow, LeaseRow.name == "backup")
     update(database, LeaseRow, [_LEADER], expires_at=0)
     # They count as running again with their next heartbeat.
     database.execute("UPDATE agent SET status = 'suspect' WHERE status = 'running'")
     # A claim contains the message of its call, which was perhaps still queued when the queues were read.
-    database.execute("DELETE FROM outbox WHERE message_id IN (SELECT call_id FROM claim)")
+    database.execute("DELETE FROM outbox WHERE message_id IN (SELECT call_id FROM call_owner)")
     # The scheduler returns claims without a worker to their queues.
-    database.execute("UPDATE claim SET worker = '', expires_at = 0")
+    database.execute("UPDATE call_owner SET worker = '', expires_at = 0")
     # A timer that a full queue refused during the backup has passed through the outbox.
     database.execute(
         "DELETE FROM outbox WHERE (message_id, attempt) IN (SELECT message_id, attempt FROM timer)"
@@ -114,7 +115,11 @@ def _set_timers(database: Database, at: datetime) -> None:
 def _delete_incomplete(database: Database) -> int:
     missing = " AND ".join(
         f"NOT EXISTS (SELECT 1 FROM {table} WHERE {key} = call.id)"
-        for table, key in (("outbox", "message_id"), ("timer", "message_id"), ("claim", "call_id"))
+        for table, key in (
+            ("outbox", "message_id"),
+            ("timer", "message_id"),
+            ("call_owner", "call_id"),
+        )
     )
     statuses = ", ".join(f"'{status}'" for status in ACTIVE)
     found = database.execute(f"DELETE FROM call WHERE status IN ({statuses}) AND {missing}")

@@ -1,7 +1,7 @@
 """Cancellation of calls, canvases and runs: requested here, polled by the workers.
 
 Queued calls may not be recorded yet, so only IDs are stored. Workers end matching calls that run, and drop
-matching deliveries. They confirm that in `confirmations.py`.
+matching deliveries. They confirm that in `fleet/worker_reports.py`.
 """
 
 from __future__ import annotations
@@ -183,6 +183,12 @@ class Cancels(Repository):
             failure=BY_USER,
             error=f"{BY_USER.type}: {BY_USER.message}",
         )
+
+    @reading
+    def last_cancellation(self) -> int:
+        """Return the position of the newest cancellation; 0 if there is none."""
+        rows = select(self.database, [DroppedRow.seq], order=[DroppedRow.seq.desc()], limit=1)
+        return rows[0][0] if rows else 0
 
     @reading
     def dropped(self, after: int, network: str = "") -> tuple[int, list[str]]:

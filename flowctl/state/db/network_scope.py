@@ -54,6 +54,11 @@ def _with_hosts(networks: str, _schema: str) -> str:
     return f"(network IN ({networks}) OR network = '' AND kind IN ('agent', 'node', 'scheduler'))"
 
 
+def _owner(networks: str, schema: str) -> str:
+    """Select the claims of the networks, and all leases: these contain no message."""
+    return f"(queue = '' OR {_begins('queue', '.')(networks, schema)})"
+
+
 def _nothing(_networks: str, _schema: str) -> str:
     return "1 = 0"
 
@@ -68,19 +73,22 @@ CONDITIONS: Mapping[str, Condition] = {
         _equals("network"),
     ),
     **dict.fromkeys(("slot", "gathering", "firing", "fire"), _begins("socket", ".")),
-    **dict.fromkeys(("outbox", "claim", "timer"), _begins("queue", ".")),
+    **dict.fromkeys(("outbox", "timer"), _begins("queue", ".")),
+    "call_owner": _owner,
     **dict.fromkeys(("alert", "event"), _with_hosts),
     "trash": _begins("origin", "."),
     "result": _of_call("call_id"),
     "sample": _sample,
     "token": _nothing,
     "account": _nothing,
+    "account_host": _nothing,
 }  # fmt: skip
 """The condition for the visible rows of each table."""
 SHARED = frozenset(
     {
-        "agent", "ask", "cancel", "canvas", "canvas_failure", "canvas_node", "canvas_slot", "counter",
-        "dropped", "lease", "library", "node", "retention", "rulebook", "secret_key", "told",
+        "agent", "cancel", "canvas", "canvas_failure", "canvas_node", "canvas_slot", "counter",
+        "daemon_request", "daemon_response", "dropped", "lease", "library", "node", "retention", "rulebook",
+        "secret_key", "worker_report",
     }
 )  # fmt: skip
 """Tables that belong to no network, or are read only by the IDs of visible rows."""

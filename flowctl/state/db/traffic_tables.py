@@ -12,13 +12,16 @@ from flowctl.model.calls.call_columns import CALL_COLUMNS, CallColumn
 from flowctl.model.calls.calls import Trait
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.cluster.journal import Difference, Shift
+from flowctl.model.cluster.requests import RequestKind
 from flowctl.state.db.fields import BytesColumn, EnumColumn, JsonColumn, TextColumn, TimeColumn
 from flowctl.state.db.tables import Table
 
 _UNRUN = "({0}worker = '' AND {0}started_at IS NULL AND {0}status IN ('failed', 'cancelled'))"
 IS_UNRUN, CALL_IS_UNRUN = _UNRUN.format(""), _UNRUN.format("call.")
 """The SQL condition that a call ended without a worker; if its message returns, it runs."""
-DEPENDENT_TABLES = ("claim", "cancel", "firing")
+CLAIMS = "(SELECT call_id FROM call_owner WHERE queue <> '') AS claims"
+"""The claimed calls, in place of a table in SQL."""
+DEPENDENT_TABLES = (CLAIMS, "cancel", "firing")
 """Tables whose rows for a `call_id` the commit of that call deletes."""
 _PLAIN = {
     str: TextField,
@@ -90,16 +93,6 @@ class TimerRow(Table):
 
     class Meta:
         primary_key = CompositeKey("message_id", "attempt", "queue")
-
-
-class ClaimRow(Table):
-    """Long calls that are held by a claim."""
-
-    call_id = TextField(primary_key=True)
-    queue = TextField()
-    message = JsonColumn(Message)
-    worker = TextField()
-    expires_at = TimeColumn()
 
 
 class CancelRow(Table):
@@ -178,12 +171,22 @@ class EventRow(Table):
 
 
 class LeaseRow(Table):
-    """The leader's lease."""
+    """Roles that one process has at a time: `leader` and `backup`."""
 
     name = TextField(primary_key=True)
     holder = TextField()
     term = BigIntegerField()
     expires_at = TimeColumn()
+
+
+class CallOwnerRow(Table):
+    """The worker that runs each call; `queue` and `message` are set only while the call is claimed."""
+
+    call_id = TextField(primary_key=True)
+    worker = TextField()
+    expires_at = TimeColumn()
+    queue = TextField()
+    message = JsonColumn(Message, null=True)
 
 
 class FireRow(Table):
@@ -278,20 +281,47 @@ class RulebookRow(Table):
     body = TextField()
 
 
-class AskRow(Table):
-    """Log requests to the agents."""
+class WorkerReportRow(Table):
+    """What the worker process of each deployment has read; a value is null until it is reported."""
+
+    network = TextField()
+    deployment = TextField()
+    worker = TextField()
+    pid = BigIntegerField()
+    last_cancellation = BigIntegerField(null=True)
+    expires_at = TimeColumn()
+    plugs_checksum = BigIntegerField(null=True)
+
+    class Meta:
+        primary_key = CompositeKey("network", "deployment")
+
+
+class AccountHostRow(Table):
+    """The hosts for which each account of agents may write."""
+
+    account = TextField()
+    host = TextField()
+
+    class Meta:
+        primary_key = CompositeKey("account", "host")
+
+
+class DaemonRequestRow(Table):
+    """Requests to agents, workers and the scheduler."""
 
     id = TextField(primary_key=True)
+    kind = EnumColumn(RequestKind)
     body = TextField()
-    asker = TextField()
+    requester = TextField()
     expires_at = TimeColumn()
+    is_accepted = BooleanField()
 
 
-class ToldRow(Table):
-    """Answers to log requests."""
+class DaemonResponseRow(Table):
+    """Responses that the sender of the request has not taken yet."""
 
     id = BigIntegerField()
-    ask_id = TextField()
+    request_id = TextField()
     body = TextField()
 
     class Meta:

@@ -22,8 +22,7 @@ from flowctl.model.states import (
     DeploymentStatus,
     Desired,
 )
-from flowctl.state.calls.call_leases import release_ended
-from flowctl.state.calls.confirmations import forget_process, forget_worker
+from flowctl.state.calls.call_owners import release_ended
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import (
     Database,
@@ -68,6 +67,7 @@ from flowctl.state.db.tables import (
 from flowctl.state.db.traffic_tables import LeaseRow
 from flowctl.state.fleet.assignments import assignments
 from flowctl.state.fleet.placement import place, reservations
+from flowctl.state.fleet.worker_reports import forget_reports
 from flowctl.state.networks import agent_requests
 from flowctl.state.networks.removal import remove_if_idle
 from flowctl.text.formatting import plural
@@ -363,7 +363,7 @@ class Fleets(Repository):
         old = load(self.database, Worker, WorkerRow, WorkerRow.name == beat.name)
         if old and old[0].pid != beat.pid:
             values["doomed"] = 0  # that process has ended
-            forget_process(self.database, beat.name, old[0].pid)
+            forget_reports(self.database, beat.name, old[0].pid)
         if old:
             update(self.database, WorkerRow, [WorkerRow.name == beat.name], **values)
         else:
@@ -391,7 +391,7 @@ class Fleets(Repository):
     @telemetry_writing
     def forget_worker(self, name: str) -> None:
         """Delete the record of a worker that has ended."""
-        forget_worker(self.database, name)  # its record may have been deleted with its network
+        forget_reports(self.database, name)  # its record may have been deleted with its network
         release_ended(self.database, name)
         delete(self.database, WorkerRow, WorkerRow.name == name)
 

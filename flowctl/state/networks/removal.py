@@ -29,8 +29,8 @@ from flowctl.state.db.tables import (
 )
 from flowctl.state.db.traffic_tables import (
     IS_UNRUN,
+    CallOwnerRow,
     CallRow,
-    ClaimRow,
     EventRow,
     FireRow,
     FiringRow,
@@ -111,8 +111,9 @@ def delete_network(database: Database, name: str, *, purge: bool) -> dict[str, i
     }
     sockets = select(database, [SocketRow.name], SocketRow.network == name)
     forget_sockets(database, name, [socket for (socket,) in sockets])
-    for table in (OutboxRow, ClaimRow):
-        counts[table_name(table)] = delete(database, table, _inside(table.queue, name))
+    counts["outbox"] = delete(database, OutboxRow, _inside(OutboxRow.queue, name))
+    claims = [_inside(CallOwnerRow.queue, name)]
+    counts["claim"] = update(database, CallOwnerRow, claims, queue="", message=None)
     if purge:
         counts |= _purge(database, name)
     counts["network"] = delete(database, NetworkRow, NetworkRow.name == name)

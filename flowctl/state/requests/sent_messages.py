@@ -7,21 +7,30 @@ long as the backup renews a lease. Being in the database, it also covers daemons
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import datetime, timedelta
 
 from flowctl.errors import Refused
+from flowctl.model.calls.messages import Outgoing
+from flowctl.model.cluster.requests import RequestKind
+from flowctl.model.ids import new_id
 from flowctl.model.states import CallStatus
+from flowctl.state.db.bulk_sql import insert_new
 from flowctl.state.db.database import Database, Repository, snapshot, writing
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import delete, insert, select, server_time, update
-from flowctl.state.db.traffic_tables import AskRow, LeaseRow
-from flowctl.state.requests.held_messages import ARE_FOR_WORKERS, LEASE
-from flowctl.state.requests.message_spool import COLUMNS
+from flowctl.state.db.traffic_tables import CLAIMS, DaemonRequestRow, LeaseRow, OutboxRow
+from flowctl.state.requests.message_spool import COLUMNS, outbox_row
 
+LEASE = 120.0
+"""Seconds after which nothing is kept for a backup that was killed."""
 TABLE = "flowctl_sent_message"
 _FORMER_TABLE = "sent_message"
 """Its name in earlier versions, which other applications may use as well."""
 _NAME = LeaseRow.name == "backup"
+_TO_WORKERS = DaemonRequestRow.kind == RequestKind.HELD_MESSAGES
+_BEFORE = timedelta(hours=2)
+"""Time by which held messages are older than the backup: they are sent before those of the queues."""
 _NAMES = ", ".join(COLUMNS)
 _IS_LEASED = "EXISTS (SELECT 1 FROM lease WHERE name = 'backup' AND expires_at > {now})"
 _SQLITE = (
@@ -94,15 +103,26 @@ class SentMessages(Repository):
         now = server_time(self.database)
         mine = [_NAME, LeaseRow.holder == holder, LeaseRow.expires_at > now]
         until = now + timedelta(seconds=LEASE)
-        update(self.database, AskRow, [ARE_FOR_WORKERS], expires_at=until)
+        update(self.database, DaemonRequestRow, [_TO_WORKERS], expires_at=until)
         return update(self.database, LeaseRow, mine, expires_at=until) > 0
 
     @writing
     def forget_sent(self, holder: str) -> None:
         """Keep sent messages no longer, and delete those that were kept."""
         if delete(self.database, LeaseRow, _NAME, LeaseRow.holder == holder):
-            delete(self.database, AskRow, ARE_FOR_WORKERS)
+            delete(self.database, DaemonRequestRow, _TO_WORKERS)
             self._execute(_POSTGRES_END if self.database.driver.has_procedures else _SQLITE_END)
+
+    @writing
+    def keep_held(self, messages: Sequence[Outgoing]) -> None:
+        """Add copies of a worker's messages to the backup that is being made, by passing them through the outbox."""
+        at = micros(server_time(self.database) - _BEFORE)
+        # Rows that are in the outbox already stay there, and are in the backup, too.
+        mark = new_id()
+        rows = [outbox_row(outgoing, mark, at + place) for place, outgoing in enumerate(messages)]
+        insert_new(self.database, "outbox", COLUMNS, rows)
+        ids = [outgoing.message.id for outgoing in messages]
+        delete(self.database, OutboxRow, OutboxRow.message_id.in_(ids), OutboxRow.owner == mark)
 
     @snapshot
     def running_elsewhere(self, before: datetime) -> list[str]:
@@ -114,7 +134,7 @@ class SentMessages(Repository):
         missing = " AND ".join(
             f"NOT EXISTS (SELECT 1 FROM {table} WHERE {key} = call.id)"
             for table, key in (
-                ("claim", "call_id"),
+                (CLAIMS, "call_id"),
                 ("outbox", "message_id"),
                 (TABLE, "message_id"),
             )

@@ -61,7 +61,7 @@ class Store:
     """Store, fleet and questions in one; notes what was called."""
 
     def __init__(self) -> None:
-        self.fleet = self.log_requests = self
+        self.fleet = self.requests = self
         self.calls: list[tuple[Any, ...]] = []
         self.broken: FlowError | None = None
         self.refused: FlowError | None = None
@@ -97,7 +97,7 @@ class Store:
             raise NotFound("agent", name)
         return agent(name, requested_status=self.requested)
 
-    def live(self, now: datetime) -> list[str]:
+    def open(self, _kinds: object, now: datetime) -> list[str]:
         self._answer("live", now)
         return ["a question"]
 

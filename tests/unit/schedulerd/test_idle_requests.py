@@ -23,5 +23,5 @@ def test_requests_are_announced(control: Control, monkeypatch: pytest.MonkeyPatc
     def away(*_: object) -> None:
         raise StateUnavailable("the database is away")
 
-    monkeypatch.setattr(control.store.queue_requests, "accept", away)
+    monkeypatch.setattr(control.store.requests, "accept", away)
     assert daemon._answer_requests() == RETRY_DELAY

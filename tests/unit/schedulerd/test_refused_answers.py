@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from flowctl.errors import SchemaMismatch
+from flowctl.model.cluster.requests import RequestKind
 from flowctl.services.control import Control
 from schedulerd.queues.queue_requests import QueueRequests
 from tests import stores
@@ -13,12 +14,12 @@ from tests import stores
 def test_an_answer_that_cannot_be_stored_is_logged(
     control: Control, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    def refuse(_id: str, _body: str) -> None:
+    def refuse(_id: str, _bodies: list[str]) -> None:
         raise SchemaMismatch(21, 20)
 
-    monkeypatch.setattr(control.store.queue_requests, "answer", refuse)
+    monkeypatch.setattr(control.store.requests, "respond", refuse)
     request = '{"act": "peek", "network": "shop", "queues": ["shop.a.b"]}'
-    made = control.store.queue_requests.put(request, stores.NOON.replace(year=9999))
+    made = stores.add_request(control.store, RequestKind.QUEUE, request)
     leader = QueueRequests(control)
     assert leader.run() == 1
     leader.finish(60)

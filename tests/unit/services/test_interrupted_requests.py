@@ -10,6 +10,7 @@ import pytest
 
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import BrokerUnavailable, Conflict, Refused, StateUnavailable
+from flowctl.model.cluster.requests import RequestKind
 from flowctl.model.networks.naming import TRASH
 from flowctl.services import requested_queues
 from flowctl.services.control import Control
@@ -43,7 +44,7 @@ def requested(control: Control, act: Act) -> Future[Any]:
 def interrupted(control: Control, act: Act) -> Future[Any]:
     """Return the result of a request whose scheduler has accepted it and died."""
     result = requested(control, act)
-    accept = control.store.queue_requests.accept
+    accept = control.store.requests.accept
     until(lambda: accept(control.clock.now()), "the request")
     return result
 
@@ -91,25 +92,25 @@ def test_the_next_leader_finishes_what_may_be_repeated(control: Control) -> None
 def test_a_former_leader_accepts_nothing(control: Control) -> None:
     lease = control.store.scheduling.acquire("s2", 60.0)
     assert lease is not None
-    made = control.store.queue_requests.put("{}", stores.NOON.replace(year=9999))
+    made = stores.add_request(control.store, RequestKind.QUEUE)
     with pytest.raises(Conflict):
         QueueRequests(control).run(lease.term - 1)
-    accepted = control.store.queue_requests.accept(control.clock.now(), lease.term)
-    assert [ask.id for ask in accepted] == [made]
+    accepted = control.store.requests.accept(control.clock.now(), lease.term)
+    assert [request.id for request in accepted] == [made]
 
 
 def test_an_answer_waits_for_the_database(
     control: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    repository = control.store.queue_requests
-    answer, outages = repository.answer, [StateUnavailable("the database is away")]
+    repository = control.store.requests
+    answer, outages = repository.respond, [StateUnavailable("the database is away")]
 
-    def answered(request_id: str, body: str) -> None:
+    def answered(request_id: str, bodies: list[str]) -> None:
         if outages:
             raise outages.pop()
-        answer(request_id, body)
+        answer(request_id, bodies)
 
-    monkeypatch.setattr(repository, "answer", answered)
+    monkeypatch.setattr(repository, "respond", answered)
     result, leader = requested(control, lambda queues: queues.purge(SOURCE)), QueueRequests(control)
     until(leader.run, "the request")
     leader.finish(PATIENCE)
@@ -137,4 +138,4 @@ def test_a_request_does_not_outlive_the_last_scheduler_for_long(
     monkeypatch.setattr(requested_queues, "SILENT", 0.0)
     with pytest.raises(BrokerUnavailable, match="the scheduler stopped"):
         interrupted(control, lambda queues: queues.purge(SOURCE)).result(PATIENCE)
-    assert not control.store.dump()["ask"]
+    assert not control.store.dump()["daemon_request"]

@@ -16,7 +16,7 @@ from flowctl.config.settings import load
 from flowctl.errors import BrokerUnavailable, NotFound
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.cluster import queue_requests as model
-from flowctl.model.cluster.log_requests import Ask
+from flowctl.model.cluster.requests import FOR_AGENTS, RequestKind
 from flowctl.services import requested_queues
 from flowctl.services.control import Control, LazyBroker, open_control
 from flowctl.services.queues import queues as queue_services
@@ -75,7 +75,7 @@ def test_messages_are_read_moved_and_removed(control: Control, queues: Requested
     assert [message.id for message in control.broker.peek(target)] == ["3", "2"]
     assert queues.purge(source) == 1
     assert queues.depth(QUEUES) == control.broker.depth(QUEUES)
-    assert not control.store.dump()["ask"]
+    assert not control.store.dump()["daemon_request"]
 
 
 def test_only_queues_that_flowctl_uses_are_declared(
@@ -143,15 +143,12 @@ def test_the_scheduler_reads_little_more_than_it_answers(
 
 
 def test_a_request_is_carried_out_once(control: Control) -> None:
-    until = stores.NOON.replace(year=9999)
-    first = control.store.queue_requests.put("{}", until)
-    control.store.log_requests.put(
-        Ask(id="logs", body="{}", asker="", expires_at=until), stores.NOON
-    )
-    accepted = control.store.queue_requests.accept(control.clock.now())
-    assert [ask.id for ask in accepted] == [first]
-    assert not control.store.queue_requests.accept(control.clock.now())
-    assert [ask.id for ask in control.store.log_requests.live(control.clock.now())] == ["logs"]
+    requests, now = control.store.requests, control.clock.now()
+    queue = stores.add_request(control.store, RequestKind.QUEUE)
+    logs = stores.add_request(control.store, RequestKind.LOGS)
+    assert [request.id for request in requests.accept(now)] == [queue]
+    assert not requests.accept(now)
+    assert [request.id for request in requests.open(FOR_AGENTS, now)] == [logs]
 
 
 def test_without_a_scheduler_the_request_fails(

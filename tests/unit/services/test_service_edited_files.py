@@ -5,7 +5,6 @@ from __future__ import annotations
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
-from datetime import timedelta
 from pathlib import Path
 
 import msgspec
@@ -14,9 +13,9 @@ import pytest
 from agentd.log_server import LogServer
 from agentd.provisioning.codefiles import LoadedRecord, read
 from flowctl import decoding
-from flowctl.model.cluster.log_requests import Ask
 from flowctl.model.cluster.placement import Create
 from flowctl.model.cluster.reports import WorkerBeat
+from flowctl.model.cluster.requests import FOR_AGENTS, RequestKind
 from flowctl.model.networks.flow import NetworkSpec, Source, SourceKind
 from flowctl.model.states import DeploymentStatus, WorkerStatus
 from flowctl.services.control import Control, open_control
@@ -69,7 +68,9 @@ class Host:
         def hear() -> None:
             with opener() as control:
                 while not over.wait(0.02):
-                    teller.set_requests(control.store.log_requests.live(control.clock.now()))
+                    teller.set_requests(
+                        control.store.requests.open(FOR_AGENTS, control.clock.now())
+                    )
 
         thread = threading.Thread(target=hear)
         thread.start()
@@ -130,7 +131,7 @@ def test_a_silent_agent_is_named_and_does_not_hold_the_plan_up(
     planned = plan(control, spec)
     assert planned.changes.is_empty
     assert "h1 did not report whether code files were edited" in planned.warnings
-    assert control.store.log_requests.live(control.clock.now()) == []
+    assert control.store.requests.open(FOR_AGENTS, control.clock.now()) == []
 
 
 def test_questions_about_logs_are_answered_as_before(
@@ -138,13 +139,10 @@ def test_questions_about_logs_are_answered_as_before(
 ) -> None:
     host = Host(control, tmp_path, "h1", "a = 1")
     (control.settings.paths.logs / "agentd-h1.log").write_text("hello\n")
-    soon = control.clock.now() + timedelta(seconds=60)
     body = msgspec.json.encode(Filter()).decode()
-    control.store.log_requests.put(
-        Ask(id="q", body=body, asker="", expires_at=soon), control.clock.now()
-    )
+    made = stores.add_request(control.store, RequestKind.LOGS, body)
     with host.answers():
-        told = until(lambda: control.store.log_requests.take("q"), "an answer")
-        control.store.log_requests.end("q")
+        told = until(lambda: control.store.requests.take(made), "an answer")
+        control.store.requests.end(made, RequestKind.LOGS)
     (line,) = decoding.decode(told[0], remote_logs.Report).lines
     assert line.text == "hello"

@@ -5,16 +5,14 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from datetime import timedelta
 
 import msgspec
 
 from agentd.log_server import LogServer
 from flowctl import decoding
 from flowctl.model.cluster.fleet import Resources
-from flowctl.model.cluster.log_requests import Ask
+from flowctl.model.cluster.requests import FOR_AGENTS, ImageQuery, Request, RequestKind
 from flowctl.model.states import Desired
-from flowctl.services.agent_questions import Question
 from flowctl.services.control import Control, open_control
 from flowctl.services.logs import remote_logs
 from flowctl.services.maintenance import unused_images
@@ -32,14 +30,14 @@ def beat(control: Control, name: str, engine: str = "podman") -> None:
 
 
 @contextmanager
-def polling(control: Control, answer: Callable[[list[Ask], Control], object]) -> Iterator[None]:
+def polling(control: Control, answer: Callable[[list[Request], Control], object]) -> Iterator[None]:
     """Pass the open requests to `answer` again and again, as an agent does."""
     is_over = threading.Event()
 
     def poll() -> None:
         with open_control(control.settings, name="agent") as own:
             while not is_over.wait(0.02):
-                answer(own.store.log_requests.live(own.clock.now()), own)
+                answer(own.store.requests.open(FOR_AGENTS, own.clock.now()), own)
 
     thread = threading.Thread(target=poll)
     thread.start()
@@ -85,22 +83,20 @@ def test_all_agents_with_an_engine_remove_their_images(control: Control) -> None
 
 def test_a_request_without_an_order_removes_nothing(control: Control) -> None:
     requests: Requests = []
-    body = msgspec.json.encode(Question(images_unused_for=WEEK)).decode()
-    now = control.clock.now()
-    ask = Ask(id="q", body=body, asker="", expires_at=now + timedelta(minutes=5))
+    body = msgspec.json.encode(ImageQuery(images_unused_for=WEEK)).decode()
     with agent(control, "h1", ["a"], requests):
-        control.store.log_requests.put(ask, now)
-        (told,) = until(lambda: control.store.log_requests.take("q"), "an answer")
-        control.store.log_requests.end("q")
+        made = stores.add_request(control.store, RequestKind.UNUSED_IMAGES, body)
+        (told,) = until(lambda: control.store.requests.take(made), "an answer")
+        control.store.requests.end(made, RequestKind.UNUSED_IMAGES)
     assert decoding.decode(told, unused_images.Answer).images == ("a",)
     assert requests == [("h1", WEEK, False)]
 
 
 def test_agents_that_do_not_know_the_request_are_named(control: Control) -> None:
-    def answer(asks: list[Ask], own: Control) -> None:
+    def answer(asks: list[Request], own: Control) -> None:
         report = msgspec.json.encode(remote_logs.Report(agent="old", place="p")).decode()
         for ask in asks:
-            own.store.log_requests.tell(ask.id, [report])
+            own.store.requests.respond(ask.id, [report])
 
     beat(control, "old")
     with polling(control, answer):

@@ -1,0 +1,50 @@
+"""Requests of commands to agents, workers and the scheduler, which pass through the state database."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from enum import StrEnum
+
+from msgspec import Struct
+
+
+class RequestKind(StrEnum):
+    """What is requested; it determines who responds, and the type of the body."""
+
+    LOGS = "logs"
+    """Every agent sends the lines that match a filter, for as long as the request is renewed."""
+    EDITED_CODE = "edited_code"
+    """Every agent responds once to a `CodeQuery`."""
+    UNUSED_IMAGES = "unused_images"
+    """Every agent responds once to an `ImageQuery`."""
+    HELD_MESSAGES = "held_messages"
+    """Every worker stores its messages for a backup, and responds once; the body is empty."""
+    QUEUE = "queue"
+    """The leading scheduler accepts a `QueueRequest`, carries it out and responds."""
+
+
+FOR_AGENTS = (RequestKind.LOGS, RequestKind.EDITED_CODE, RequestKind.UNUSED_IMAGES)
+
+
+class Request(Struct, frozen=True, kw_only=True):
+    """A request that is open until its sender ends it, or it expires."""
+
+    id: str
+    kind: RequestKind
+    body: str
+    """JSON."""
+    requester: str = ""
+    """For logs, the log directory that the sender reads itself. For queues, the account."""
+    expires_at: datetime
+
+
+class CodeQuery(Struct, frozen=True):
+    """Which code files of a network were edited since workers loaded them."""
+
+    code_of: str = ""
+
+
+class ImageQuery(Struct, frozen=True):
+    """Which container images a host has not used for so many seconds."""
+
+    images_unused_for: float = 0.0

@@ -1,0 +1,158 @@
+"""What the worker of each deployment has read, so that a command can wait until a change is in effect.
+
+It confirms the cancelled calls that it is certain not to start, and reports the plugs that it sends results
+over. A worker writes its first confirmation before it reads the cancellations and receives any message. So
+whoever cancels a call finds every worker that could start it without knowing of the cancellation.
+"""
+
+from __future__ import annotations
+
+import zlib
+from collections import defaultdict
+from collections.abc import Collection, Iterable
+from datetime import timedelta
+from typing import Any
+
+from flowctl.model.cluster.reports import Confirmation, process_name
+from flowctl.model.networks.flow import Plug
+from flowctl.model.states import ALIVE, WorkerStatus
+from flowctl.state.db.bulk_sql import insert_new
+from flowctl.state.db.database import Database, Repository, reading, snapshot, telemetry_writing
+from flowctl.state.db.rows import delete, exactly, select, server_time, update
+from flowctl.state.db.tables import AgentRow, PlugRow, WorkerRow
+from flowctl.state.db.traffic_tables import WorkerReportRow
+from flowctl.state.networks import flow_queries, network_links
+
+_KEPT = timedelta(days=1)
+"""Time for which expired confirmations are kept."""
+_HAS_CONFIRMED = WorkerReportRow.last_cancellation >= 0
+_START_CALLS = [WorkerStatus.RUNNING, WorkerStatus.UNREACHABLE]
+
+
+class WorkerReports(Repository):
+    """One report for each deployment, by its present worker process."""
+
+    @telemetry_writing
+    def confirm(self, confirmation: Confirmation, seconds: float) -> None:
+        """Record the last cancellation that a worker has confirmed.
+
+        The worker counts as running for so many seconds, unless its agent reports its end.
+        """
+        until = server_time(self.database) + timedelta(seconds=seconds)
+        self._write(confirmation, last_cancellation=confirmation.position, expires_at=until)
+
+    @telemetry_writing
+    def report_plugs(self, process: Confirmation, outbound: Iterable[Plug]) -> None:
+        """Record that a worker uses these plugs for the calls that it receives from now on."""
+        self._write(process, plugs_checksum=_checksum(outbound))
+
+    def _write(self, process: Confirmation, **values: Any) -> None:
+        """Update the report of a process; its first one replaces that of the deployment's former process."""
+        place = exactly(WorkerReportRow, network=process.network, deployment=process.deployment)
+        mine = [
+            *place,
+            WorkerReportRow.worker == process.worker,
+            WorkerReportRow.pid == process.pid,
+        ]
+        if update(self.database, WorkerReportRow, mine, **values):
+            return
+        # Nobody reports the end of workers whose host was lost.
+        is_old = WorkerReportRow.expires_at < server_time(self.database) - _KEPT
+        delete(self.database, WorkerReportRow, _HAS_CONFIRMED, is_old)
+        delete(self.database, WorkerReportRow, *place)
+        row = (process.network, process.deployment, process.worker, process.pid)
+        insert_new(
+            self.database, "worker_report", ("network", "deployment", "worker", "pid"), [row]
+        )
+        update(self.database, WorkerReportRow, mine, **values)
+
+    @reading
+    def unconfirmed(self, position: int) -> tuple[list[str], list[str]]:
+        """Return the workers that have not confirmed the cancellations up to a position.
+
+        The second list contains those that never confirmed any: workers of earlier releases.
+        """
+        from flowctl.state.accounts.accounts import Accounts  # only now: workers do not need them
+
+        (live, expired), limits = self._confirmations(), Accounts(self.database).limits()
+        late = [
+            worker
+            for (network, _), (worker, _, confirmed) in live.items()
+            if confirmed < position and (not limits or network in limits)
+        ]
+        older: list[str] = []
+        for worker, pid, network, deployment in self._serving():
+            if (network, deployment) not in live:
+                (late if (worker, pid) in expired else older).append(worker)
+        return sorted(late), sorted(older)
+
+    @reading
+    def processes(self) -> set[str]:
+        """Return the worker processes that may hold messages, without those of earlier releases."""
+        live, expired = self._confirmations()
+        serving = {(worker, pid) for worker, pid, _, _ in self._serving()}
+        found = {(worker, pid) for worker, pid, _ in live.values()} | (serving & expired)
+        return {process_name(worker, pid) for worker, pid in found}
+
+    @snapshot
+    def with_old_plugs(self, network: str, processors: Collection[str]) -> list[str]:
+        """Return those of these processors whose running workers have not read their present plugs.
+
+        Workers of earlier releases report nothing, and count as up to date.
+        """
+        fields = (WorkerReportRow.worker, WorkerReportRow.pid, WorkerReportRow.plugs_checksum)
+        reports = {(worker, pid): found for worker, pid, found in select(self.database, fields)}
+        plugs = flow_queries.plugs(self.database, PlugRow.network == network)
+        outbound: dict[str, list[Plug]] = defaultdict(list)
+        for plug in (*plugs, *network_links.from_network(self.database, network)):
+            outbound[plug.spec.source.partition(".")[0]].append(plug)
+        workers = select(
+            self.database,
+            (WorkerRow.processor, WorkerRow.name, WorkerRow.pid),
+            WorkerRow.network == network,
+            WorkerRow.status == WorkerStatus.RUNNING,
+            _has_living_agent(),
+        )
+        late = {
+            processor
+            for processor, worker, pid in workers
+            if processor in processors
+            and reports.get((worker, pid)) not in (None, _checksum(outbound[processor]))
+        }
+        return sorted(late)
+
+    def _confirmations(
+        self,
+    ) -> tuple[dict[tuple[str, str], tuple[str, int, int]], set[tuple[str, int]]]:
+        """Return worker, process and position by network and deployment, and the processes that stopped renewing."""
+        table, now = WorkerReportRow, server_time(self.database)
+        fields = (table.network, table.deployment, table.worker, table.pid, table.last_cancellation)
+        live = select(self.database, fields, _HAS_CONFIRMED, table.expires_at > now)
+        expired = select(self.database, fields[2:4], _HAS_CONFIRMED, table.expires_at <= now)
+        return {row[:2]: row[2:] for row in live}, set(expired)
+
+    def _serving(self) -> list[tuple[Any, ...]]:
+        """Return name, process, network and deployment of the workers that may start calls."""
+        where = [WorkerRow.pid != 0, WorkerRow.status.in_(_START_CALLS), _has_living_agent()]
+        fields = (WorkerRow.name, WorkerRow.pid, WorkerRow.network, WorkerRow.deployment)
+        return select(self.database, fields, *where)
+
+
+def forget_reports(database: Database, worker: str, pid: int | None = None) -> None:
+    """Delete the report of a worker whose process has ended; without `pid`, whichever process it had."""
+    process = [] if pid is None else [WorkerReportRow.pid == pid]
+    delete(database, WorkerReportRow, WorkerReportRow.worker == worker, *process)
+
+
+def _has_living_agent() -> Any:
+    alive = AgentRow.select(AgentRow.name).where(AgentRow.status.in_(sorted(ALIVE)))
+    return WorkerRow.agent.in_(alive)
+
+
+def _checksum(plugs: Iterable[Plug]) -> int:
+    """Return a number that changes with the plugs; later releases must compute the same one."""
+    lines = (
+        f"{plug.queue} {plug.spec.source} {plug.spec.kind} {plug.spec.route} {plug.spec.argument}"
+        for plug in plugs
+    )
+    return zlib.crc32("\n".join(sorted(lines)).encode())
