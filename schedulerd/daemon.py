@@ -263,7 +263,7 @@ class Daemon:
         tasks: tuple[tuple[str, float, str, Callable[[LeaderTasks], int]], ...] = (
             (PROMPT, 2.0, "outbox", self._publish_unsent),
             (PROMPT, 5.0, "claims", lambda leader: leader.claims.reissue(now())),
-            (SLOW, 5.0, "unattended", lambda _: control.store.traffic.leases.reset_unattended()),
+            (SLOW, 5.0, "unattended", lambda _: control.store.traffic.owners.reset_unattended()),
             (UNRUN, unrun_calls.INTERVAL, "unrun calls", lambda leader: leader.unrun_calls.run()),
             (SLOW, policy.autoscale_every, "autoscale", self._rescale),
             (SLOW, policy.sample_every, "stats", lambda leader: leader.sampler.run(now())),

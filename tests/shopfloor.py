@@ -160,9 +160,7 @@ def _workers(control: Control) -> None:
             worker=f"{agent}.{network}.{name}.worker.1", pid=4000 + number, network=network,
             deployment=f"{name}.deploy1", position=2**40,
         )  # fmt: skip
-        control.store.traffic.confirmations.confirm(
-            confirmation, 10**9
-        )  # of whatever will be cancelled
+        control.store.worker_reports.confirm(confirmation, 10**9)  # of whatever will be cancelled
 
 
 def _messages(control: Control) -> None:

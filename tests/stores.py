@@ -15,7 +15,8 @@ from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.fleet import Agent, Resources
 from flowctl.model.cluster.reports import AgentBeat
-from flowctl.model.ids import CallId, RunId
+from flowctl.model.cluster.requests import Request, RequestKind
+from flowctl.model.ids import CallId, RunId, new_id
 from flowctl.model.networks.flow import (
     Network,
     NetworkSpec,
@@ -69,6 +70,13 @@ def empty(store: Store) -> None:
                 database.execute(f'DELETE FROM "{table_name(table)}"')
 
     database.run(work, Mode.WRITE)
+
+
+def add_request(store: Store, kind: RequestKind, body: str = "{}") -> str:
+    """Add a request to daemons that does not expire, and return its ID."""
+    request = Request(id=new_id(), kind=kind, body=body, expires_at=NOON.replace(year=9999))
+    store.requests.add(request, NOON)
+    return request.id
 
 
 def processor(name: str, *sockets: str, **fields: Any) -> ProcessorSpec:

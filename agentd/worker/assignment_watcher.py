@@ -120,7 +120,7 @@ class AssignmentWatcher:
         try:
             self._prepare_once()
             self._renew()
-            self._confirm()  # before the first read of cancellations: see `flowctl.state.calls.confirmations`
+            self._confirm()  # before the first read of cancellations: see `flowctl.state.fleet.worker_reports`
             self._follow()
             self._save_tasks()
         except Unavailable as error:
@@ -204,9 +204,7 @@ class AssignmentWatcher:
         if assignment != self._last or self._revision < 0:
             self._assign(assignment)
         if assignment and (self._last is None or assignment.outbound != self._last.outbound):
-            self._control.store.traffic.plug_reports.report_plugs(
-                self._confirmation, assignment.outbound
-            )
+            self._control.store.worker_reports.report_plugs(self._confirmation, assignment.outbound)
         self._last, self._revision, self._listed = assignment, revision, now
 
     def _provide(self, assignment: Assignment) -> bool:
@@ -238,7 +236,7 @@ class AssignmentWatcher:
             position, at = self._confirmed
             if position == found.position and now - at < _RENEW_INTERVAL:
                 return
-        self._control.store.traffic.confirmations.confirm(found, CLAIM_LEASE.total_seconds())
+        self._control.store.worker_reports.confirm(found, CLAIM_LEASE.total_seconds())
         self._confirmed = found.position, now
 
     def _follow_ends(self) -> None:
@@ -259,14 +257,11 @@ class AssignmentWatcher:
         now = self._control.clock.monotonic()
         if now - self._renewed < _RENEW_INTERVAL:
             return
-        worker, at = self._identity.worker, self._control.clock.now()
-        traffic = self._control.store.traffic
+        owners, worker = self._control.store.traffic.owners, self._identity.worker
         if self._renewed:
-            traffic.claims.renew_claims(worker, at + CLAIM_LEASE)
-            traffic.leases.renew_calls(worker, CLAIM_LEASE.total_seconds())
+            owners.renew(worker, CLAIM_LEASE.total_seconds())
         else:  # found before the first assignment, they belong to a dead worker of the same name
-            traffic.claims.orphan_claims(worker, at)
-            traffic.leases.release_calls(worker)
+            owners.release_all(worker)
         self._renewed = now
 
 

@@ -68,7 +68,7 @@ def _do_first_uses() -> None:
     """Import the modules, analyse the types and write the SQL that a worker needs at its first call."""
     settings = load()
     with open_control(settings, is_worker=True) as control:
-        for repository in ("accounts", "events", "fleet", "flows", "held_requests"):
+        for repository in ("accounts", "events", "fleet", "flows", "requests", "worker_reports"):
             getattr(control.store, repository)
         control.store.traffic.preload()
         control.store.prepare_decoders()

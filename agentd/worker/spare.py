@@ -7,6 +7,7 @@ from contextlib import suppress
 
 from flowctl.clock import within
 from flowctl.errors import FlowError
+from flowctl.model.cluster.requests import RequestKind
 from flowctl.services.control import Control
 
 PATIENCE = 2.0
@@ -36,6 +37,6 @@ def rehearse(control: Control) -> None:
     with suppress(FlowError), within(PATIENCE):
         store = control.store
         store.fleet.any_assignment()
-        store.held_requests.open_request()
-        store.traffic.cancels.dropped(store.traffic.confirmations.last_cancellation())
+        store.requests.open([RequestKind.HELD_MESSAGES], control.clock.now())
+        store.traffic.cancels.dropped(store.traffic.cancels.last_cancellation())
         store.traffic.cancels.cancels("")

@@ -117,7 +117,7 @@ class Reading:
         try:
             others, silent = hosts.gather(control, _LOGS_PATIENCE)
         finally:
-            hosts.end(control)
+            hosts.end()
         limit = _number(request, "limit", 200, 10_000)
         found = logs.visible(control, logs.read(control, wanted, others=others))[-limit:]
         return {"version": VERSION, "kind": "logs", "items": builtin(found), "silent": list(silent)}

@@ -282,6 +282,6 @@ def _open_broker(
         from flowctl.services.requested_queues import RequestedQueues
 
         # Before `flowctl db migrate`, accounts of an earlier version read queues themselves.
-        if is_by_network(settings.broker) and store.queue_requests.are_checked():
+        if is_by_network(settings.broker) and store.requests.are_checked():
             return cast("Broker", RequestedQueues(broker, store, clock))
     return broker

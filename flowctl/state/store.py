@@ -20,15 +20,12 @@ if TYPE_CHECKING:
     from flowctl.state.accounts.tokens import Tokens
     from flowctl.state.backends.connections import Connections
     from flowctl.state.backup.dumps import Dumps
-    from flowctl.state.calls.call_leases import CallLeases
+    from flowctl.state.calls.call_owners import CallOwners
     from flowctl.state.calls.calls import Calls
     from flowctl.state.calls.cancels import Cancels
-    from flowctl.state.calls.claims import Claims
     from flowctl.state.calls.commit import Recorder
-    from flowctl.state.calls.confirmations import Confirmations
     from flowctl.state.calls.joins import Joins
     from flowctl.state.calls.outbox import Outbox
-    from flowctl.state.calls.plug_reports import PlugReports
     from flowctl.state.calls.retried_calls import RetriedCalls
     from flowctl.state.calls.timers import Timers
     from flowctl.state.calls.unrun_calls import UnrunCalls
@@ -37,6 +34,7 @@ if TYPE_CHECKING:
     from flowctl.state.disk_space import DiskSpace
     from flowctl.state.fleet.fleet import Fleets
     from flowctl.state.fleet.scheduling import Scheduling
+    from flowctl.state.fleet.worker_reports import WorkerReports
     from flowctl.state.networks.flows import Flows
     from flowctl.state.networks.journal import Journal
     from flowctl.state.networks.library import Library
@@ -46,9 +44,7 @@ if TYPE_CHECKING:
     from flowctl.state.records.events import Events
     from flowctl.state.records.retention import Retention
     from flowctl.state.renames.renaming import Renaming
-    from flowctl.state.requests.held_messages import HeldRequests
-    from flowctl.state.requests.log_requests import LogRequests
-    from flowctl.state.requests.queue_requests import QueueRequests
+    from flowctl.state.requests.requests import Requests
     from flowctl.state.requests.sent_messages import SentMessages
     from flowctl.state.schema import Schema
 
@@ -97,16 +93,10 @@ class Traffic:
     """Messages that the broker has not confirmed."""
     joins: Joins = _repository("calls.joins", "Joins")
     """Values that wait in joins and gathers."""
-    leases: CallLeases = _repository("calls.call_leases", "CallLeases")
-    """Which worker runs a call."""
-    claims: Claims = _repository("calls.claims", "Claims")
-    """Long calls that were acknowledged."""
+    owners: CallOwners = _repository("calls.call_owners", "CallOwners")
+    """Which worker runs a call, and the messages of long calls."""
     cancels: Cancels = _repository("calls.cancels", "Cancels")
     """Cancelled calls, canvases and runs."""
-    confirmations: Confirmations = _repository("calls.confirmations", "Confirmations")
-    """The cancellations that each worker has confirmed."""
-    plug_reports: PlugReports = _repository("calls.plug_reports", "PlugReports")
-    """The plugs that each worker uses."""
     retries: RetriedCalls = _repository("calls.retried_calls", "RetriedCalls")
     """Reopens calls whose messages are sent again."""
     unrun_calls: UnrunCalls = _repository("calls.unrun_calls", "UnrunCalls")
@@ -158,6 +148,8 @@ class Store:
     """The desired state: networks, processors, sockets, plugs."""
     fleet: Fleets = _repository("fleet.fleet", "Fleets")
     """Hosts, agents, deployments, workers."""
+    worker_reports: WorkerReports = _repository("fleet.worker_reports", "WorkerReports")
+    """The cancellations and plugs that each worker has read."""
     timers: Timers = _repository("calls.timers", "Timers")
     """Messages that wait for a delay or a retry."""
     events: Events = _repository("records.events", "Events")
@@ -170,10 +162,8 @@ class Store:
     """Changes by users."""
     alerts: Alerts = _repository("records.alerts", "Alerts")
     """Raised alerts and their rules."""
-    log_requests: LogRequests = _repository("requests.log_requests", "LogRequests")
-    """Log requests to the agents."""
-    queue_requests: QueueRequests = _repository("requests.queue_requests", "QueueRequests")
-    """Requests to the scheduler for messages in queues."""
+    requests: Requests = _repository("requests.requests", "Requests")
+    """Requests to agents, workers and the scheduler, and their responses."""
     renaming: Renaming = _repository("renames.renaming", "Renaming")
     """New names for networks and processors."""
     retention: Retention = _repository("records.retention", "Retention")
@@ -182,8 +172,6 @@ class Store:
     """Dumps of all tables."""
     sent_messages: SentMessages = _repository("requests.sent_messages", "SentMessages")
     """Messages that are sent while a backup is made."""
-    held_requests: HeldRequests = _repository("requests.held_messages", "HeldRequests")
-    """Requests of a backup for the messages that workers hold."""
     secrets: Secrets = _repository("networks.secret", "Secrets")
     """Encrypted secrets of functions."""
     library: Library = _repository("networks.library", "Library")

@@ -84,7 +84,7 @@ class LeasedCalls:
     def reissue(self, now: datetime) -> int:
         """Put calls of silent workers back into the outbox; return their number."""
         moment = self._control.clock.monotonic()
-        claims = self._control.store.traffic.claims.expired_claims(now, BATCH)
+        claims = self._control.store.traffic.owners.expired_claims(now, BATCH)
         self._seen = {
             key: self._seen.get(key, moment)
             for key in ((claim.call_id, claim.expires_at) for claim in claims)
@@ -95,7 +95,7 @@ class LeasedCalls:
             if not claim.worker or moment - self._seen[claim.call_id, claim.expires_at] >= SETTLE
         ]
         if silent:
-            back = self._control.store.traffic.claims.reissue(silent)
+            back = self._control.store.traffic.outbox.reissue(silent)
             self._control.store.events.add([_orphaned(message, now) for message in back])
             log.info("reassigned %d long calls of silent workers", len(silent))
         return len(silent)

@@ -98,7 +98,7 @@ class UnrunCalls:
         """After cancellations, end those calls whose processor receives no messages now."""
         control, now = self._control, self._control.clock.monotonic()
         if model.revision != self._revision:  # each cancellation changes it
-            position = control.store.traffic.confirmations.last_cancellation()
+            position = control.store.traffic.cancels.last_cancellation()
             if position > self._cancellation:
                 self._cancellation, self._cancelled_at = position, now + CANCELLED_AFTER
         if now < self._cancelled_at:

@@ -10,7 +10,7 @@ import pytest
 from flowctl.errors import StateDenied
 from flowctl.model.calls.joining import Arrival, Slot
 from flowctl.model.cluster.access import Role
-from flowctl.model.cluster.log_requests import Ask
+from flowctl.model.cluster.requests import Request, RequestKind
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Task
 from flowctl.model.states import CallStatus
@@ -36,10 +36,14 @@ WRITES = (
     "DELETE FROM worker WHERE agent = '{host}'",
     "INSERT INTO task VALUES ('shop', 'p{host}', 'new', 'm', '[]', '', '')",
     "DELETE FROM task WHERE processor = 'p{host}'",
+    """INSERT INTO daemon_response (request_id, body) VALUES ('asked', '{{"agent": "{host}"}}')""",
     """INSERT INTO told (ask_id, body) VALUES ('asked', '{{"agent": "{host}"}}')""",
 )
 """What an agent writes, by host."""
 ALWAYS_REFUSED = (
+    "UPDATE account_host SET host = '*'",
+    "DELETE FROM account_host",
+    "INSERT INTO account_host VALUES ('hosts_h1', 'h2')",
     "UPDATE lease SET name = name || 'x' WHERE name LIKE 'host/%'",
     "DELETE FROM lease WHERE name LIKE 'host/%'",
     "INSERT INTO lease VALUES ('host/hosts_h1/h2', 'h2', 0, 0)",
@@ -58,13 +62,15 @@ def accounts(shared_postgres: PostgresServer) -> Iterator[Team]:
 def team(accounts: Team) -> Team:
     """Two hosts with an account each, which have run calls."""
     owner = accounts.owner
-    accounts.sql(OWNER, "DELETE FROM call; DELETE FROM network; DELETE FROM node; DELETE FROM ask")
+    accounts.sql(
+        OWNER, "DELETE FROM call; DELETE FROM network; DELETE FROM node; DELETE FROM daemon_request"
+    )
     stores.apply(
         owner,
         stores.shop(processors=tuple(stores.processor(f"p{h}", "rows") for h in HOSTS), plugs=()),
     )
     now = stores.NOON + timedelta(days=1)
-    owner.log_requests.put(Ask(id="asked", body="{}", asker="", expires_at=now), now)
+    owner.requests.add(Request(id="asked", kind=RequestKind.LOGS, body="{}", expires_at=now), now)
     for host in HOSTS:
         accounts.add(f"hosts_{host}", Role.AGENT)
         for statement in (
@@ -147,14 +153,12 @@ def test_removed_hosts_are_forgotten(team: Team) -> None:
             stores.beat(store, host)
         team.sql(OWNER, "DELETE FROM agent WHERE name = 'cloud1'")
         stores.beat(store, "cloud3")
-    leases = team.sql(
-        OWNER, "SELECT holder FROM lease WHERE name LIKE 'host/hosts_h1/%' ORDER BY 1"
-    )
-    assert leases == [("cloud2",), ("cloud3",), ("h1",)]
+    hosts = team.sql(OWNER, "SELECT host FROM account_host WHERE account = 'hosts_h1' ORDER BY 1")
+    assert hosts == [("cloud2",), ("cloud3",), ("h1",)]
 
 
 def test_older_accounts_write_for_all_hosts_until_they_get_a_new_password(team: Team) -> None:
-    team.sql(OWNER, "DELETE FROM lease")
+    team.sql(OWNER, "DELETE FROM account_host")
     team.sql(OWNER, "DROP FUNCTION flowctl_hosts CASCADE; COMMENT ON FUNCTION flowctl_may IS 'old'")
     team.owner.migrate()
     with team.store("hosts_h1") as store:

@@ -66,6 +66,10 @@ RECORDS = {
     """INSERT INTO call SELECT (jsonb_populate_record(call, '{"seq": 99, "id": "new"}')).*
         FROM call WHERE id = 'seen'""": "agent",
     "INSERT INTO result VALUES ('failed', 'application/json', '2')": "agent",
+    "UPDATE call_owner SET queue = '', message = NULL": f"{DEVELOPERS} agent scheduler",
+    "UPDATE call_owner SET message = '[]'": "agent",
+    "UPDATE call_owner SET worker = 'x'": "agent",
+    "DELETE FROM call_owner": "agent",
     "DELETE FROM claim": f"{DEVELOPERS} agent scheduler",
     "DELETE FROM event WHERE object = 'seen'": "admin scheduler",
     """WITH gone AS (DELETE FROM call WHERE id = 'seen')
@@ -131,7 +135,7 @@ def team(shared_postgres: PostgresServer) -> Iterator[Team]:
         "INSERT INTO secret VALUES ('shop', 'key', 'k1', 'x', 1, 'ana', 0)",
         """UPDATE processor SET spec = jsonb_set(spec::jsonb, '{env}', '{"KEY": {"secret": "key"}}')::text
             WHERE name = 'parse'""",
-        "INSERT INTO claim VALUES ('running', 'shop.parse.rows', '{}', 'w', 0)",
+        "INSERT INTO call_owner VALUES ('running', 'w', 0, 'shop.parse.rows', '{}')",
         entry("apply", {"kind": "network", "name": "shop"}, version=1),
     ):
         made.sql(OWNER, statement)

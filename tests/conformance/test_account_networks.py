@@ -21,6 +21,7 @@ from flowctl.services.cluster import processors
 from flowctl.services.control import current_user, open_control
 from flowctl.services.records import call_pages
 from flowctl.state.accounts import account_rules
+from flowctl.state.db import previous_release
 from flowctl.state.db.tables import table_name
 from flowctl.state.schema import ALL
 from flowctl.state.store import open_store
@@ -28,12 +29,13 @@ from tests import stores
 from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
 
-TABLES = sorted([*map(table_name, ALL), "schema_version"])
+TABLES = sorted({*map(table_name, ALL), *previous_release.ACCOUNT_RULES, "schema_version"})
 SHARED = {"schema_version", "counter", "secret_key", "node", "agent", "library", "retention", "rulebook"}  # fmt: skip
 """Tables that belong to no network; every account with the right to read sees all of them."""
 VALUES = {
     "canvas.canvas": '{{"network": "{0}"}}',
     "ask.body": '{{"network": "{0}"}}',
+    "daemon_request.body": '{{"network": "{0}"}}',
     "dropped.id": "{0}:call/x",
     "lease.name": "cancelled/{0}/x",
     "lease.holder": "h1.example.{0}.x.worker.1:7",
@@ -104,7 +106,7 @@ def test_two_teams_do_not_see_each_other(two: Team) -> None:
                 two.sql("shop_ana", query)
             continue
         rows = [row for (row,) in two.sql("shop_ana", query)]
-        assert rows, table
+        assert bool(rows) is (table != "account_host"), table
         assert table in SHARED or not any("bank" in row for row in rows), (table, rows)
 
 

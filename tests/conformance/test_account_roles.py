@@ -16,8 +16,8 @@ from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Role, Token
 from flowctl.model.cluster.alerts import Alert
 from flowctl.model.cluster.journal import Entry
-from flowctl.model.cluster.log_requests import Ask
 from flowctl.model.cluster.reports import Fire, Sample, WorkerBeat
+from flowctl.model.cluster.requests import RequestKind
 from flowctl.model.cluster.retention import Age
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import NetworkSpec, Task
@@ -97,12 +97,12 @@ def send_canvas(store: Store) -> None:
 
 def record(store: Store) -> None:
     worker, id_ = "h1.shop.parse", fresh()
-    store.traffic.leases.lease_calls(worker, [CallId(id_)], 5)
+    store.traffic.owners.lease(worker, [CallId(id_)], 5)
     store.traffic.recorder.begin([stores.call(id_, status=CallStatus.RUNNING, finished_at=None)])
     out = stores.outgoing(fresh())
     assert store.traffic.recorder.commit([stores.finished(id_, out)]).won == {id_}
     store.traffic.outbox.mark_sent([out])
-    store.traffic.leases.release_calls(worker)
+    store.traffic.owners.release_all(worker)
     # A new repository: after the running call, the present one does not expect new calls.
     many = [stores.finished(fresh()) for _ in range(MANY_CALLS)]
     assert len(Recorder(store.traffic.calls.database).commit(many, sent=[out]).won) == MANY_CALLS
@@ -168,12 +168,10 @@ def add_account(store: Store) -> None:
 
 
 def read_logs(store: Store) -> None:
-    now, id_ = store._database.clock.now(), fresh()
-    later = now + timedelta(seconds=9)
-    store.log_requests.put(Ask(id=id_, body="{}", asker="", expires_at=later), now)
-    store.log_requests.renew(id_, later)
-    store.log_requests.take(id_)
-    store.log_requests.end(id_)
+    id_ = stores.add_request(store, RequestKind.LOGS)
+    store.requests.renew(id_, stores.NOON)
+    store.requests.take(id_)
+    store.requests.end(id_, RequestKind.LOGS)
 
 
 def write_history(store: Store) -> None:
@@ -270,6 +268,8 @@ SQL = {
     "DELETE FROM call": f"{OPERATORS} scheduler",
     "DELETE FROM journal": "admin scheduler",
     "UPDATE lease SET holder = 'x' WHERE name = 'leader'": "scheduler",
+    "INSERT INTO call_owner VALUES ('x', 'x', 0)": "agent",
+    "INSERT INTO worker_report VALUES ('shop', 'x', 'x', 1)": "agent",
     "INSERT INTO lease VALUES ('call/x', 'x', 0, 0)": "agent scheduler",
     "DELETE FROM event": "admin scheduler",
     "TRUNCATE call": "",

@@ -94,12 +94,12 @@ def test_what_daemons_held_is_free_after_a_restoration(
     claim = Claim(
         call_id=held.id, queue="shop.store.save", message=held, worker="w", expires_at=until
     )
-    store.traffic.claims.claim([claim])
+    store.traffic.owners.claim([claim])
     running = {"status": CallStatus.RUNNING, "finished_at": None}
     store.traffic.recorder.begin(
         [stores.call("long", **running), stores.call("too-late", **running)]
     )
-    store.traffic.leases.lease_calls("w", [CallId("waits")], 3600)
+    store.traffic.owners.lease("w", [CallId("waits")], 3600)
     store.scheduling.acquire("s1", 3600)
     spool.take([outgoing("waits", delay=5.0), outgoing("later", delay=7200.0)])
     store.sent_messages.keep_sent("ana")
@@ -113,9 +113,9 @@ def test_what_daemons_held_is_free_after_a_restoration(
     delays = [(other.timers.find(id_).due_at - now).total_seconds() for id_ in ("waits", "later")]
     assert delays[0] < 5.0
     assert 7000 < delays[1] < 7200
-    (free,) = other.traffic.claims.expired_claims(other._clock.now(), 10)
+    (free,) = other.traffic.owners.expired_claims(other._clock.now(), 10)
     assert (free.call_id, free.worker) == ("long", "")
-    assert other.traffic.leases.lease_calls("x", [CallId("waits")], 10) == {"waits"}
+    assert other.traffic.owners.lease("x", [CallId("waits")], 10) == {"waits"}
     lease = other.scheduling.acquire("s2", 10)
     assert lease is not None
     assert lease.term == 2
@@ -172,7 +172,7 @@ def test_running_calls_are_awaited_until_their_message_is_stored(store: Store) -
     assert store.sent_messages.running_elsewhere(NOON) == []
     assert store.sent_messages.running_elsewhere(later) == ["a"]
     held = stores.message("a")
-    store.traffic.claims.claim(
+    store.traffic.owners.claim(
         [Claim(call_id=held.id, queue="q", message=held, worker="w1", expires_at=later)]
     )
     assert store.sent_messages.running_elsewhere(later) == []

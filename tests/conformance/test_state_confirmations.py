@@ -8,8 +8,6 @@ from flowctl.model.cluster.placement import Create
 from flowctl.model.cluster.reports import Confirmation, WorkerBeat
 from flowctl.model.ids import CallId
 from flowctl.model.states import AgentStatus, WorkerStatus
-from flowctl.state.db.rows import select
-from flowctl.state.db.traffic_tables import LeaseRow
 from flowctl.state.store import Store
 from tests.stores import apply, beat, shop
 
@@ -19,7 +17,7 @@ WORKER = "host.shop.parse.worker.1"
 def confirm(store: Store, position: int, *, pid: int = 9, seconds: float = 60.0) -> None:
     """Confirm as the worker of deployment d1."""
     made = Confirmation(worker=WORKER, pid=pid, network="shop", deployment="d1", position=position)
-    store.traffic.confirmations.confirm(made, seconds)
+    store.worker_reports.confirm(made, seconds)
 
 
 def report(store: Store, pid: int, status: WorkerStatus = WorkerStatus.RUNNING) -> None:
@@ -39,21 +37,22 @@ def cancelled(store: Store) -> int:
     beat(store, "host")
     step = Create(network="shop", processor="parse", agent="host", deployment="d1", cpus=1)
     assert store.fleet.place([step], term=None) == []
-    assert store.traffic.confirmations.last_cancellation() == 0
+    assert store.traffic.cancels.last_cancellation() == 0
     store.traffic.cancels.cancel(CallId("c1"))
-    return store.traffic.confirmations.last_cancellation()
+    return store.traffic.cancels.last_cancellation()
 
 
 def test_a_worker_is_awaited_from_its_first_confirmation_on(store: Store, cancelled: int) -> None:
-    assert store.traffic.confirmations.unconfirmed(cancelled) == ([], [])
+    assert store.worker_reports.unconfirmed(cancelled) == ([], [])
     confirm(store, 0)  # its agent has not reported it yet
-    assert store.traffic.confirmations.unconfirmed(cancelled) == ([WORKER], [])
+    assert store.worker_reports.unconfirmed(cancelled) == ([WORKER], [])
     confirm(store, cancelled)
-    assert store.traffic.confirmations.unconfirmed(cancelled) == ([], [])
+    assert store.worker_reports.unconfirmed(cancelled) == ([], [])
     store.traffic.cancels.cancel(CallId("c2"))
-    assert store.traffic.confirmations.unconfirmed(
-        store.traffic.confirmations.last_cancellation()
-    ) == ([WORKER], [])
+    assert store.worker_reports.unconfirmed(store.traffic.cancels.last_cancellation()) == (
+        [WORKER],
+        [],
+    )
 
 
 def test_a_worker_is_awaited_until_it_learns_that_its_network_was_renamed(
@@ -61,47 +60,47 @@ def test_a_worker_is_awaited_until_it_learns_that_its_network_was_renamed(
 ) -> None:
     confirm(store, 0)
     store.renaming.network("shop", "market", [])
-    assert store.traffic.confirmations.unconfirmed(cancelled) == ([WORKER], [])
+    assert store.worker_reports.unconfirmed(cancelled) == ([WORKER], [])
 
 
 def test_a_worker_that_has_ended_is_not_awaited(store: Store, cancelled: int) -> None:
     report(store, pid=9)
     confirm(store, 0)
     report(store, pid=0, status=WorkerStatus.FAILED)
-    assert store.traffic.confirmations.unconfirmed(cancelled) == ([], [])
+    assert store.worker_reports.unconfirmed(cancelled) == ([], [])
     confirm(store, 0, pid=10)
     report(store, pid=10)
-    assert store.traffic.confirmations.unconfirmed(cancelled) == ([WORKER], [])
+    assert store.worker_reports.unconfirmed(cancelled) == ([WORKER], [])
     store.fleet.forget_worker(WORKER)
-    assert store.traffic.confirmations.unconfirmed(cancelled) == ([], [])
+    assert store.worker_reports.unconfirmed(cancelled) == ([], [])
     confirm(store, 0, pid=11)
     store.fleet.forget_worker(WORKER)  # its record was deleted before, as with its network
-    assert store.traffic.confirmations.unconfirmed(cancelled) == ([], [])
+    assert store.worker_reports.unconfirmed(cancelled) == ([], [])
     confirm(store, 0, seconds=-1.0)  # neither the worker nor its agent has responded since
-    assert store.traffic.confirmations.unconfirmed(cancelled) == ([], [])
+    assert store.worker_reports.unconfirmed(cancelled) == ([], [])
 
 
 def test_workers_of_earlier_releases_are_listed_separately(store: Store, cancelled: int) -> None:
     report(store, pid=9, status=WorkerStatus.STARTING)  # it reads the cancellations first
-    assert store.traffic.confirmations.unconfirmed(cancelled) == ([], [])
+    assert store.worker_reports.unconfirmed(cancelled) == ([], [])
     report(store, pid=9)
-    assert store.traffic.confirmations.unconfirmed(cancelled) == ([], [WORKER])
+    assert store.worker_reports.unconfirmed(cancelled) == ([], [WORKER])
     confirm(store, cancelled, seconds=-1.0)  # it is none of them, but has stopped to respond
-    assert store.traffic.confirmations.unconfirmed(cancelled) == ([WORKER], [])
+    assert store.worker_reports.unconfirmed(cancelled) == ([WORKER], [])
     store.fleet.mark_agents(["host"], AgentStatus.LOST, term=None)
-    assert store.traffic.confirmations.unconfirmed(cancelled) == ([], [])
+    assert store.worker_reports.unconfirmed(cancelled) == ([], [])
 
 
 def test_confirmations_of_lost_hosts_are_deleted_after_a_day(store: Store, cancelled: int) -> None:
     def confirmed() -> list[tuple[str, int]]:
-        rows = select(store._database, [LeaseRow.name, LeaseRow.term], order=[LeaseRow.name])
-        return [(name, position) for name, position in rows]
+        rows = store.dump()["worker_report"]
+        return sorted((row["deployment"], row["last_cancellation"]) for row in rows)
 
     for number, hours in enumerate((23, 25)):
         made = Confirmation(
             worker="lost", pid=9, network="shop", deployment=f"lost{number}", position=1
         )
-        store.traffic.confirmations.confirm(made, -3600.0 * hours)
-    assert [name for name, _ in confirmed()] == ["cancelled/shop/lost0", "cancelled/shop/lost1"]
+        store.worker_reports.confirm(made, -3600.0 * hours)
+    assert [name for name, _ in confirmed()] == ["lost0", "lost1"]
     confirm(store, cancelled)
-    assert confirmed() == [("cancelled/shop/d1", cancelled), ("cancelled/shop/lost0", 1)]
+    assert confirmed() == [("d1", cancelled), ("lost0", 1)]

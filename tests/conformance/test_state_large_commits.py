@@ -102,9 +102,9 @@ def test_it_closes_running_calls(store: Store) -> None:
 def test_it_deletes_claims(store: Store) -> None:
     id_ = CallId("c007")
     claim = Claim(call_id=id_, queue="q", message=message(id_), worker="w", expires_at=NOON)
-    store.traffic.claims.claim([claim])
+    store.traffic.owners.claim([claim])
     store.traffic.recorder.commit(alike())
-    assert store.traffic.claims.expired_claims(NOON + timedelta(days=1), 10) == []
+    assert store.traffic.owners.expired_claims(NOON + timedelta(days=1), 10) == []
 
 
 def test_nothing_is_recorded_if_a_later_statement_fails(store: Store, state_url: str) -> None:

@@ -14,46 +14,46 @@ LONG = 3600.0
 
 
 def test_a_call_is_leased_to_one_worker(store: Store) -> None:
-    calls = store.traffic.leases
-    assert calls.lease_calls("w1", [A, B], LONG) == {A, B}
-    assert calls.lease_calls("w2", [B, C], LONG) == {C}
-    assert calls.lease_calls("w1", [A, B, C], LONG) == {A, B}
-    calls.release_calls("w2", [A, B])
-    assert calls.lease_calls("w2", [A, B], LONG) == set()
-    calls.release_calls("w1", [B])
-    assert calls.lease_calls("w2", [A, B], LONG) == {B}
+    calls = store.traffic.owners
+    assert calls.lease("w1", [A, B], LONG) == {A, B}
+    assert calls.lease("w2", [B, C], LONG) == {C}
+    assert calls.lease("w1", [A, B, C], LONG) == {A, B}
+    calls.release("w2", [A, B])
+    assert calls.lease("w2", [A, B], LONG) == set()
+    calls.release("w1", [B])
+    assert calls.lease("w2", [A, B], LONG) == {B}
 
 
 def test_a_lease_that_is_not_renewed_goes_to_another_worker(store: Store) -> None:
-    calls = store.traffic.leases
-    calls.lease_calls("w1", [A, B], -1)
-    calls.lease_calls("w3", [C], LONG)
-    assert calls.lease_calls("w2", [A, C], LONG) == {A}
-    assert calls.renew_calls("w1", LONG) == 1
-    assert calls.lease_calls("w2", [A, B, C], LONG) == {A}
+    calls = store.traffic.owners
+    calls.lease("w1", [A, B], -1)
+    calls.lease("w3", [C], LONG)
+    assert calls.lease("w2", [A, C], LONG) == {A}
+    assert calls.renew("w1", LONG) == 1
+    assert calls.lease("w2", [A, B, C], LONG) == {A}
 
 
 def test_a_worker_that_ends_releases_all_its_leases_and_no_other(store: Store) -> None:
-    calls = store.traffic.leases
-    calls.lease_calls("w1", [A, B], LONG)
-    calls.lease_calls("w2", [C], LONG)
+    calls = store.traffic.owners
+    calls.lease("w1", [A, B], LONG)
+    calls.lease("w2", [C], LONG)
     assert store.scheduling.acquire("s1", LONG)
-    calls.release_calls("w1")
-    assert calls.lease_calls("w3", [A, B, C], LONG) == {A, B}
+    calls.release_all("w1")
+    assert calls.lease("w3", [A, B, C], LONG) == {A, B}
     lease = store.scheduling.lease()
     assert lease is not None
     assert lease.holder == "s1"
 
 
 def test_what_a_worker_tries_to_send_is_left_to_it(store: Store) -> None:
-    calls = store.traffic.leases
+    calls = store.traffic.owners
     store.traffic.recorder.commit([finished(id_, outgoing(f"{id_}1")) for id_ in (A, B)])
-    calls.lease_calls("w1", [A], LONG)
+    calls.lease("w1", [A], LONG)
     later = NOON.replace(year=2100)
     assert [each.message.id for each in store.traffic.outbox.unsent(later, 10)] == ["b1"]
-    calls.lease_calls("w1", [CallId("b1")], LONG)  # it runs the message itself
+    calls.lease("w1", [CallId("b1")], LONG)  # it runs the message itself
     assert store.traffic.outbox.unsent(later, 10) == []
-    calls.release_calls("w1")
+    calls.release_all("w1")
     assert sorted(each.message.id for each in store.traffic.outbox.unsent(later, 10)) == [
         "a1",
         "b1",
@@ -67,7 +67,7 @@ def test_one_of_many_workers_gets_the_lease(store: Store, state_url: str) -> Non
     def lease(worker: str) -> None:
         own = open_store(state_url)
         together.wait(PATIENCE)
-        won[worker] = own.traffic.leases.lease_calls(worker, ids, LONG)
+        won[worker] = own.traffic.owners.lease(worker, ids, LONG)
         own.close()
 
     threads = [threading.Thread(target=lease, args=(f"w{number}",)) for number in range(4)]

@@ -347,6 +347,9 @@ def test_old_calls_expire_and_open_ones_do_not(store: Store) -> None:
     assert ids(store.traffic.calls.page(CallFilter())[0]) == ["c5", "c4", "open"]
 
 
+FAR = NOON.replace(year=9999)
+
+
 def claim(id_: str, seconds: int, worker: str = "w1") -> Claim:
     until = NOON + timedelta(seconds=seconds)
     return Claim(
@@ -355,41 +358,41 @@ def claim(id_: str, seconds: int, worker: str = "w1") -> Claim:
 
 
 def test_claims_are_held_and_prolonged(store: Store) -> None:
-    store.traffic.claims.claim([claim("a", 1), claim("b", 2, "w2")])
-    store.traffic.claims.claim([claim("a", 3)])
-    assert store.traffic.claims.expired_claims(NOON + timedelta(seconds=9), 9) == [
+    store.traffic.owners.claim([claim("a", 1), claim("b", 2, "w2")])
+    store.traffic.owners.claim([claim("a", 3)])
+    assert store.traffic.owners.expired_claims(NOON + timedelta(seconds=9), 9) == [
         claim("b", 2, "w2"),
         claim("a", 3),
     ]
-    assert store.traffic.claims.expired_claims(NOON + timedelta(seconds=9), 1) == [
+    assert store.traffic.owners.expired_claims(NOON + timedelta(seconds=9), 1) == [
         claim("b", 2, "w2")
     ]
-    assert store.traffic.claims.renew_claims("w2", NOON + timedelta(seconds=20)) == 1
-    assert store.traffic.claims.expired_claims(NOON + timedelta(seconds=9), 9) == [claim("a", 3)]
+    assert store.traffic.owners.renew("w2", 20) == 1
+    assert store.traffic.owners.expired_claims(NOON + timedelta(seconds=9), 9) == [claim("a", 3)]
     store.traffic.recorder.commit([finished("a")])
-    assert store.traffic.claims.expired_claims(LATER, 9) == [claim("b", 20, "w2")]
+    assert [found.call_id for found in store.traffic.owners.expired_claims(FAR, 9)] == ["b"]
 
 
 def test_an_outcome_ends_the_claim(store: Store) -> None:
-    store.traffic.claims.claim([claim("a", 1), claim("b", 1)])
+    store.traffic.owners.claim([claim("a", 1), claim("b", 1)])
     store.traffic.recorder.commit([finished("a"), finished("b", status=CallStatus.RETRYING)])
-    assert store.traffic.claims.expired_claims(LATER, 9) == []
+    assert store.traffic.owners.expired_claims(LATER, 9) == []
 
 
 def test_expired_claims_go_back_once(store: Store) -> None:
-    store.traffic.claims.claim([claim("a", 1), claim("b", 1)])
+    store.traffic.owners.claim([claim("a", 1), claim("b", 1)])
     store.traffic.recorder.commit([finished("b")])
-    back = store.traffic.claims.reissue([claim("a", 1), claim("b", 1)])
-    assert store.traffic.claims.reissue([claim("a", 1)]) == []
+    back = store.traffic.outbox.reissue([claim("a", 1), claim("b", 1)])
+    assert store.traffic.outbox.reissue([claim("a", 1)]) == []
     assert back == [outgoing("a", "q", attempt=2, again=True)]
     assert store.traffic.outbox.unsent(LATER, 9) == back
 
 
 def test_a_claim_that_was_prolonged_meanwhile_is_kept(store: Store) -> None:
-    store.traffic.claims.claim([claim("a", 1)])
-    stale = store.traffic.claims.expired_claims(LATER, 9)
-    store.traffic.claims.renew_claims("w1", NOON + timedelta(seconds=50))
-    assert store.traffic.claims.reissue(stale) == []
+    store.traffic.owners.claim([claim("a", 1)])
+    stale = store.traffic.owners.expired_claims(LATER, 9)
+    store.traffic.owners.renew("w1", 50)
+    assert store.traffic.outbox.reissue(stale) == []
     assert unsent(store) == []
 
 
@@ -463,9 +466,26 @@ def test_a_cancelled_run_is_told_to_the_workers_until_it_is_forgotten(store: Sto
     assert store.traffic.cancels.are_dropped(["run"]) == set()
 
 
-def test_claims_of_a_dead_worker_are_nobodys(store: Store) -> None:
-    store.traffic.claims.claim([claim("a", 50), claim("b", 50, "w2")])
-    assert store.traffic.claims.orphan_claims("w1", NOON) == 1
-    (found,) = store.traffic.claims.expired_claims(NOON + timedelta(seconds=1), 9)
-    assert (found.call_id, found.worker) == ("a", "")
-    assert store.traffic.claims.renew_claims("w1", LATER) == 0
+@pytest.mark.parametrize("release", ["one", "all", "by its agent"])
+def test_a_released_claim_keeps_its_message(store: Store, release: str) -> None:
+    owners = store.traffic.owners
+    owners.claim([claim("a", 50), claim("b", 50, "w2")])
+    {
+        "one": lambda: owners.release("w1", [CallId("a"), CallId("b")]),
+        "all": lambda: owners.release_all("w1"),
+        "by its agent": lambda: store.fleet.forget_worker("w1"),
+    }[release]()
+    found = {found.worker: found.message for found in owners.expired_claims(FAR, 9)}
+    assert found == {"": message("a"), "w2": message("b")}
+    assert owners.renew("w1", 60) == 0
+
+
+def test_the_lease_of_a_claimed_call_outlasts_its_outcome(store: Store) -> None:
+    """It keeps the scheduler from sending the outputs that the worker is sending."""
+    owners = store.traffic.owners
+    owners.claim([claim("a", 1)])
+    owners.renew("w1", 3600)
+    store.traffic.recorder.commit([finished("a")])
+    assert owners.lease("w2", [CallId("a")], 60) == set()
+    owners.release("w1", [CallId("a")])
+    assert store.dump()["call_owner"] == []

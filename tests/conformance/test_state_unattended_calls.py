@@ -27,9 +27,9 @@ def still_running(store: Store, *names: str) -> list[str]:
 
 def test_the_end_of_a_worker_resets_its_calls_so_that_they_run_again(store: Store) -> None:
     begin(store, "ended", "other")
-    store.traffic.leases.lease_calls("ended", [CallId("ended")], 60.0)
+    store.traffic.owners.lease("ended", [CallId("ended")], 60.0)
     store.fleet.forget_worker("ended")
-    assert store.traffic.leases.lease_calls("next", [CallId("ended")], 60.0)
+    assert store.traffic.owners.lease("next", [CallId("ended")], 60.0)
     assert still_running(store, "ended", "other") == ["other"]
     known = store.traffic.recorder.known([CallId("ended")]).get(CallId("ended"))
     assert known is None or not known.covers(1)
@@ -49,7 +49,7 @@ def test_calls_without_a_sign_of_their_worker_are_reset(store: Store) -> None:
     )  # fmt: skip
     begin(store, "dead", "leased", "busy")
     begin(store, "new", age=1.0)
-    store.traffic.leases.lease_calls("leased", [CallId("leased")], 60.0)
-    assert store.traffic.leases.reset_unattended() == 1
+    store.traffic.owners.lease("leased", [CallId("leased")], 60.0)
+    assert store.traffic.owners.reset_unattended() == 1
     assert still_running(store, "dead", "leased", "busy", "new") == ["leased", "busy", "new"]
-    assert store.traffic.leases.reset_unattended() == 0
+    assert store.traffic.owners.reset_unattended() == 0

@@ -283,14 +283,14 @@ def test_cancelled_timers_are_due_once_all_workers_know_of_the_cancellation(
 
     def confirm(position: int) -> None:
         worker = Confirmation(network="shop", deployment="d", worker="w", pid=1, position=position)
-        store.traffic.confirmations.confirm(worker, 600)
+        store.worker_reports.confirm(worker, 600)
 
     confirm(0)
     store.traffic.cancels.cancel(CallId("single"))
     store.traffic.cancels.cancel_run(RunId("ended"))
     cancelled = CancelledTimers(control)
     assert cancelled.run(store.revision()) == 0
-    confirm(store.traffic.confirmations.last_cancellation())
+    confirm(store.traffic.cancels.last_cancellation())
     assert cancelled.run(store.revision()) == 2
     assert {timer.message.id for timer in store.timers.fire(9)} == {"single", "member"}
 

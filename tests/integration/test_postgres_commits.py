@@ -84,7 +84,7 @@ def execute(url: str, statement: str) -> int:
 
 
 DEPENDENTS = {
-    "claim": "INSERT INTO claim VALUES ('old', 'q', '{}', 'w1', 0)",
+    "call_owner": "INSERT INTO call_owner VALUES ('old', 'w1', 0, 'q', '{}')",
     "cancel": "INSERT INTO cancel VALUES ('old', 0)",
     "firing": "INSERT INTO firing VALUES ('old', 0, 'p.f', '', 'x', '{}', 'application/json')",
 }
@@ -105,7 +105,7 @@ def test_rows_of_a_call_slow_down_only_its_own_commit(
     assert "old" in store.traffic.recorder.commit([*batch("b"), finished("old")]).won
     assert len(store.traffic.recorder.commit(batch("c")).won) == count
     assert transactions == [Mode.HOT]
-    assert store.dump()[table] == []
+    assert [row for row in store.dump()[table] if row.get("queue") != ""] == []  # a lease remains
 
 
 def test_a_step_within_a_pipeline_takes_one_statement(
@@ -236,7 +236,7 @@ def test_an_upgrade_replaces_the_procedure(url: str) -> None:
     execute(url, (Path(__file__).parents[1] / "released" / "postgres.sql").read_text())
     with closing(open_store(url)) as store:
         store.migrate()
-        execute(url, DEPENDENTS["claim"])
+        execute(url, DEPENDENTS["call_owner"])
         begun = recorded_transactions(store)
         assert store.traffic.recorder.commit([finished("new")]).won == {"new"}
     assert begun == []

@@ -109,16 +109,16 @@ class Traffic(RuleBasedStateMachine):
         claim = Claim(
             call_id=CallId(id_), queue="q", message=message(id_), worker=worker, expires_at=until
         )
-        self.store.traffic.claims.claim([claim])
+        self.store.traffic.owners.claim([claim])
         self.claims[id_] = claim
 
     @rule(seconds=st.integers(1, 4))
     def give_back(self, seconds: int) -> None:
-        found = self.store.traffic.claims.expired_claims(NOON + timedelta(seconds=seconds), 9)
-        for out in self.store.traffic.claims.reissue(found):
+        found = self.store.traffic.owners.expired_claims(NOON + timedelta(seconds=seconds), 9)
+        for out in self.store.traffic.outbox.reissue(found):
             self.outbox.setdefault(_key(out), out)
             del self.claims[out.message.id]
-        assert self.store.traffic.claims.reissue(found) == []
+        assert self.store.traffic.outbox.reissue(found) == []
 
     @invariant()
     def agrees(self) -> None:
@@ -130,7 +130,7 @@ class Traffic(RuleBasedStateMachine):
         assert {_key(out) for out in self.store.traffic.outbox.unsent(_LATER, 99)} == set(
             self.outbox
         )
-        assert {c.call_id for c in self.store.traffic.claims.expired_claims(_LATER, 9)} == set(
+        assert {c.call_id for c in self.store.traffic.owners.expired_claims(_LATER, 9)} == set(
             self.claims
         )
         ended = {id_ for id_, (status, *_) in self.calls.items() if status in TERMINAL}

@@ -269,7 +269,7 @@ class Committer:
         self._duplicates.lease(call.id for call in calls)
 
     def _claim(self, claims: list[tuple[ActiveCall, Claim]]) -> None:
-        self._control.store.traffic.claims.claim([claim for _, claim in claims])
+        self._control.store.traffic.owners.claim([claim for _, claim in claims])
         reach("worker.claimed")
         self._mark_sent(_outbox_entries(item for item, _ in claims))
         self._ack([item for item, _ in claims])

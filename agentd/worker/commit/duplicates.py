@@ -83,20 +83,20 @@ class Duplicates:
         wanted = list(ids)
         if not wanted:
             return set()
-        mine = self._control.store.traffic.leases.lease_calls(self._worker, wanted, LEASE)
+        mine = self._control.store.traffic.owners.lease(self._worker, wanted, LEASE)
         self._leased |= mine
         return mine
 
     def release(self, ids: Iterable[CallId]) -> None:
         """End the leases of these calls."""
         if gone := self._leased.intersection(ids):
-            self._control.store.traffic.leases.release_calls(self._worker, sorted(gone))
+            self._control.store.traffic.owners.release(self._worker, sorted(gone))
             self._leased -= gone
 
     def close(self) -> None:
         """End all leases."""
         if self._leased:
-            self._control.store.traffic.leases.release_calls(self._worker)
+            self._control.store.traffic.owners.release_all(self._worker)
 
     def postponed(self, items: Iterable[ActiveCall]) -> list[Outgoing]:
         """Return delayed copies of deliveries whose calls run elsewhere."""

@@ -90,7 +90,7 @@ def logs(
         try:
             _show(session.flags, control, told, hosts, near, limit=limit, follow=follow)
         finally:
-            hosts.end(control)
+            hosts.end()
 
 
 def _show(

@@ -136,7 +136,7 @@ def _unrecorded(name: str) -> list[type[Exception]]:
 def await_workers(control: Control, requested: Sequence[CallId | Cancelled]) -> Unconfirmed:
     """Wait until no worker will start what was requested to be cancelled; return those that did not confirm it."""
     traffic, clock = control.store.traffic, SystemClock()
-    position, began = traffic.confirmations.last_cancellation(), clock.monotonic()
+    position, began = traffic.cancels.last_cancellation(), clock.monotonic()
     left, silent = list(requested), Unconfirmed()
 
     def look() -> ConditionState:
@@ -146,7 +146,7 @@ def await_workers(control: Control, requested: Sequence[CallId | Cancelled]) -> 
         if not left:
             silent = Unconfirmed()
             return ConditionState(True, "")
-        late, older = traffic.confirmations.unconfirmed(position)
+        late, older = control.store.worker_reports.unconfirmed(position)
         silent = Unconfirmed(tuple(late), tuple(older))
         waited = clock.monotonic() - began
         return ConditionState(not late and (not older or waited >= OLDER_PATIENCE), "")

@@ -298,12 +298,8 @@ def _with_old_plugs(control: Control, found: Sequence[Processor]) -> list[str]:
         if "/" in plug.spec.source:
             network, _, socket = plug.spec.source.partition("/")
             names[network].add(socket.partition(".")[0])
-    traffic = control.store.traffic
-    return [
-        name
-        for network in names
-        for name in traffic.plug_reports.with_old_plugs(network, names[network])
-    ]
+    reports = control.store.worker_reports
+    return [name for network in names for name in reports.with_old_plugs(network, names[network])]
 
 
 def _reached(processors: Sequence[Processor]) -> str:

@@ -204,7 +204,7 @@ class _Report:
         try:
             found, silent = hosts.gather(self._control, _PATIENCE)
         finally:
-            hosts.end(self._control)
+            hosts.end()
         if silent:
             self._missing.append(f"logs of {first_of(silent)}: no response")
         return found[-_MOST_LINES:]

@@ -98,7 +98,7 @@ class CancelledTimers:
         position, keys = store.traffic.cancels.dropped(self._position)
         count = 0
         if keys and store.timers.seconds_left() is not None:
-            late, older = store.traffic.confirmations.unconfirmed(position)
+            late, older = store.worker_reports.unconfirmed(position)
             if late or older:
                 return 0  # such a worker would run the call, and even before its time
             count = store.timers.expedite(keys)

@@ -91,6 +91,7 @@ class SqliteDriver(Driver):
         "settled": "",
         "order": "id",
         "postgres": "--",
+        "find": "instr",
     }
     parameter = "?"
 

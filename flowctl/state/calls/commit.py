@@ -20,6 +20,7 @@ from flowctl.model.calls.commits import Committed, Finished, Known
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.state.calls.call_owners import end_claims
 from flowctl.state.calls.call_rows import (
     COLUMNS,
     OUTCOME,
@@ -31,12 +32,18 @@ from flowctl.state.calls.call_rows import (
 )
 from flowctl.state.calls.canvas import Canvases
 from flowctl.state.calls.outbox import forget, put, unsent_by_owner
-from flowctl.state.db.bulk_sql import Row, delete_keys, insert_new, non_empty, upsert
+from flowctl.state.db.bulk_sql import Row, chunks, delete_keys, insert_new, non_empty, upsert
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading
 from flowctl.state.db.deferred_writes import DeferredWrites
 from flowctl.state.db.fields import encode
 from flowctl.state.db.rows import select, write_events
-from flowctl.state.db.traffic_tables import DEPENDENT_TABLES, IS_UNRUN, CallRow
+from flowctl.state.db.traffic_tables import (
+    CLAIMS,
+    DEPENDENT_TABLES,
+    IS_UNRUN,
+    CallOwnerRow,
+    CallRow,
+)
 
 MAX_ONE_STATEMENT = 1000
 """Maximum messages of a commit in one statement."""
@@ -197,7 +204,7 @@ def _write_results(database: Database, outcomes: Sequence[Finished]) -> None:
 def _delete_dependents(
     database: Database, winners: Sequence[Finished], untracked: Sequence[Finished]
 ) -> None:
-    """Delete claims, and join values that a call has used.
+    """End claims, and delete join values that a call has used.
 
     Values of a failed or purged call are kept with its record, since its message may return.
     """
@@ -212,12 +219,15 @@ def _delete_dependents(
             if outcome.call.status is CallStatus.FAILED or not outcome.call.worker
         }
         ids = {
-            "claim": [call.id for call in calls],
             "cancel": ended,
             "firing": [id_ for id_ in ended if id_ not in may_return],
         }
         for table in tables:
-            delete_keys(database, table, "call_id", ids[table])
+            if table in ids:
+                delete_keys(database, table, "call_id", ids[table])
+        if CLAIMS in tables:
+            for some in chunks([call.id for call in calls]):
+                end_claims(database, CallOwnerRow.call_id.in_(some))
 
 
 def _close_untracked(database: Database, calls: Mapping[CallId, Call]) -> None:

@@ -8,16 +8,17 @@ from datetime import datetime, timedelta
 from msgspec import structs
 
 from flowctl.model.calls.canvas import read_pointer
+from flowctl.model.calls.commits import Claim
 from flowctl.model.calls.messages import Outgoing, Timer
 from flowctl.model.ids import CallId
 from flowctl.model.networks.naming import is_trash
-from flowctl.state.calls.call_leases import leased
+from flowctl.state.calls.call_owners import end_claims, leased
 from flowctl.state.db.bulk_sql import delete_rows, insert_new
-from flowctl.state.db.database import Database, Repository, idempotent_writing, reading
+from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, writing
 from flowctl.state.db.drivers import Rows
 from flowctl.state.db.fields import encode, micros
 from flowctl.state.db.rows import select, server_time
-from flowctl.state.db.traffic_tables import OutboxRow
+from flowctl.state.db.traffic_tables import CallOwnerRow, OutboxRow
 
 _COLUMNS = ("message_id", "attempt", "owner", "queue", "created_at", "outgoing")
 _MESSAGE = (OutboxRow.queue, OutboxRow.outgoing)
@@ -65,6 +66,20 @@ class Outbox(Repository):
     def mark_sent(self, messages: Sequence[Outgoing]) -> None:
         """Delete messages that the broker has confirmed."""
         forget(self.database, messages)
+
+    @writing
+    def reissue(self, claims: Sequence[Claim]) -> list[Outgoing]:
+        """Convert expired claims to messages of the outbox, once each, and return those."""
+        back = []
+        for claim in claims:
+            is_unchanged = CallOwnerRow.expires_at == claim.expires_at
+            if end_claims(self.database, CallOwnerRow.call_id == claim.call_id, is_unchanged):
+                message = structs.replace(
+                    claim.message, attempt=claim.message.attempt + 1, again=True
+                )
+                back.append(Outgoing(queue=claim.queue, message=message))
+        put(self.database, [(outgoing.message.id, outgoing) for outgoing in back])
+        return back
 
 
 def unsent_by_owner(database: Database, owners: Sequence[str]) -> dict[CallId, list[Outgoing]]:

@@ -17,7 +17,7 @@ from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Plug
 from flowctl.planning.unrun_calls import UnrunCall, outcome
-from flowctl.state.calls.call_leases import leased
+from flowctl.state.calls.call_owners import leased
 from flowctl.state.calls.commit import write_commit
 from flowctl.state.calls.joins import Joins
 from flowctl.state.calls.outbox import put

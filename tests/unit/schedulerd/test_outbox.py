@@ -122,7 +122,7 @@ def test_claims_that_nobody_prolongs_are_issued_again(control, clock):
         worker="w",
         expires_at=clock.now() + timedelta(seconds=60),
     )
-    traffic.claims.claim([claim])
+    traffic.owners.claim([claim])
     claims = LeasedCalls(control)
     assert claims.reissue(clock.now()) == 0
     clock.pass_(61)
@@ -135,7 +135,7 @@ def test_claims_that_nobody_prolongs_are_issued_again(control, clock):
 
 def test_claims_of_a_worker_that_is_known_to_be_dead_need_no_second_look(control, clock):
     traffic = control.store.traffic
-    traffic.claims.claim(
+    traffic.owners.claim(
         [
             Claim(
                 call_id=CallId("c1"), queue=QUEUE, message=outgoing().message, worker="w",
@@ -143,8 +143,8 @@ def test_claims_of_a_worker_that_is_known_to_be_dead_need_no_second_look(control
             )
         ]
     )  # fmt: skip
-    traffic.claims.orphan_claims("w", clock.now())
-    assert traffic.claims.renew_claims("w", clock.now() + timedelta(seconds=60)) == 0
+    traffic.owners.release_all("w")
+    assert traffic.owners.renew("w", 60) == 0
     clock.pass_(1)
     assert LeasedCalls(control).reissue(clock.now()) == 1
 
@@ -159,9 +159,9 @@ def test_a_worker_whose_clock_is_behind_keeps_its_claims(control, clock):
         worker="w",
         expires_at=hour_ago,
     )
-    traffic.claims.claim([claim])
+    traffic.owners.claim([claim])
     claims = LeasedCalls(control)
-    for seconds in range(10, 100, 10):
+    for _ in range(9):
         assert claims.reissue(clock.now()) == 0
-        traffic.claims.renew_claims("w", hour_ago + timedelta(seconds=seconds))
         clock.pass_(10)
+        traffic.owners.renew("w", -3600)

@@ -85,7 +85,7 @@ def test_messages_of_workers_without_consumers_are_in_the_backup(
         if step.startswith("waiting for 1 running call"):
             held = stores.message("long")
             until = control.clock.now()
-            control.store.traffic.claims.claim(
+            control.store.traffic.owners.claim(
                 [Claim(call_id=held.id, queue=QUEUE, message=held, worker="w1", expires_at=until)]
             )
 

@@ -77,7 +77,7 @@ def test_who_may_only_read_ends_nothing(tmp_path: Path) -> None:
 def confirm(control: Control, position: int) -> None:
     """Confirm cancellations as the worker `w1`."""
     made = Confirmation(worker="w1", pid=9, network="shop", deployment="d1", position=position)
-    control.store.traffic.confirmations.confirm(made, 60.0)
+    control.store.worker_reports.confirm(made, 60.0)
 
 
 def test_a_worker_that_does_not_confirm_is_named(
@@ -92,7 +92,7 @@ def test_a_worker_that_does_not_confirm_is_named(
         f"call {sent}: cancellation requested, but not confirmed by w1, which may still start it"
     )
     assert cancellations.cancel_run(control, sent).unconfirmed == ("w1",)
-    confirm(control, control.store.traffic.confirmations.last_cancellation())
+    confirm(control, control.store.traffic.cancels.last_cancellation())
     assert cancellations.cancel(control, sent).unconfirmed == ()
 
 

@@ -178,14 +178,14 @@ def test_leases_of_a_dead_worker_of_this_name_end_and_its_own_are_renewed(
         python="", status=str(tmp_path / "w.status"),
     )  # fmt: skip
     traffic, clock = control.store.traffic, Calendar()
-    traffic.leases.lease_calls("w1", [CallId("old")], 60.0)
+    traffic.owners.lease("w1", [CallId("old")], 60.0)
     follower = AssignmentWatcher(replace(control, clock=clock), identity, print, print, print)
     follower.tick()
-    assert traffic.leases.lease_calls("w2", [CallId("old")], 60.0) == {"old"}
-    traffic.leases.lease_calls("w1", [CallId("new")], 0.0)
+    assert traffic.owners.lease("w2", [CallId("old")], 60.0) == {"old"}
+    traffic.owners.lease("w1", [CallId("new")], 0.0)
     clock.seconds += CLAIM_LEASE.total_seconds()
     follower.tick()
-    assert traffic.leases.lease_calls("w2", [CallId("new")], 60.0) == set()
+    assert traffic.owners.lease("w2", [CallId("new")], 60.0) == set()
 
 
 def test_a_worker_confirms_cancellations_when_it_has_ended_what_it_held(
@@ -204,14 +204,14 @@ def test_a_worker_confirms_cancellations_when_it_has_ended_what_it_held(
     )  # fmt: skip
     watcher.tick()
     traffic.cancels.cancel(CallId("c1"))
-    first = traffic.confirmations.last_cancellation()
+    first = traffic.cancels.last_cancellation()
     watcher.tick()
     assert positions == [first]
-    assert traffic.confirmations.unconfirmed(first) == (["w1"], [])
+    assert control.store.worker_reports.unconfirmed(first) == (["w1"], [])
     watcher.confirm(first)
     watcher.tick()
-    assert traffic.confirmations.unconfirmed(first) == ([], [])
-    assert traffic.confirmations.unconfirmed(first + 1) == (["w1"], [])
+    assert control.store.worker_reports.unconfirmed(first) == ([], [])
+    assert control.store.worker_reports.unconfirmed(first + 1) == (["w1"], [])
 
 
 def test_a_running_call_ends_that_a_client_of_an_earlier_release_cancelled(
@@ -256,7 +256,7 @@ def test_a_worker_forgets_cancellations_that_were_deleted(control: Control, tmp_
     watcher = AssignmentWatcher(replace(control, clock=clock), identity, print, drop, print)
     for name in ("c1", "c2"):
         traffic.cancels.cancel(CallId(name))
-    last = traffic.confirmations.last_cancellation()
+    last = traffic.cancels.last_cancellation()
     watcher.tick()
     traffic.recorder.commit([stores.finished("c2", status=CallStatus.CANCELLED)])
     assert traffic.calls.expire(datetime.max.replace(tzinfo=UTC), 10, with_cancellations=True) == 1

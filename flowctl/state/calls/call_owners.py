@@ -1,0 +1,156 @@
+"""The owner of a call: the one worker that may run it, for as long as it renews its lease.
+
+A call gets an owner if its message may be in the broker more than once (a keyed message may be repeated, and
+one whose consumer lost its connection is redelivered), or if it runs for long. After minutes the owner
+*claims* the call: it stores the message here and acknowledges it. A claim ends with the outcome of its call,
+or when the scheduler sends the message again because the lease has ended.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime, timedelta
+from typing import Any
+
+from flowctl.model.calls.commits import Claim
+from flowctl.model.ids import CallId
+from flowctl.model.states import ALIVE, CallStatus
+from flowctl.state.db.bulk_sql import chunks, insert_new, insert_rows
+from flowctl.state.db.database import Database, Repository, idempotent_writing, reading
+from flowctl.state.db.fields import encode, micros
+from flowctl.state.db.rows import delete, load, select, server_time, update
+from flowctl.state.db.tables import AgentRow, WorkerRow
+from flowctl.state.db.traffic_tables import CallOwnerRow, CallRow
+
+_LEASE = ("call_id", "worker", "expires_at")
+_CLAIM = (*_LEASE, "queue", "message")
+_REPLACE = "ON CONFLICT (call_id) DO UPDATE SET " + ", ".join(
+    f"{column} = excluded.{column}" for column in _CLAIM[1:]
+)
+# By the queue, because not every account may read the message.
+_IS_CLAIMED, _IS_UNCLAIMED = CallOwnerRow.queue != "", CallOwnerRow.queue == ""
+_LEASED_WITHIN = timedelta(seconds=10)
+"""Time after its start within which a running call is leased."""
+
+
+class CallOwners(Repository):
+    """Which worker runs a call."""
+
+    @idempotent_writing
+    def lease(self, worker: str, ids: Sequence[CallId], seconds: float) -> set[CallId]:
+        """Lease these calls to a worker and return those that it now owns.
+
+        The others belong to another worker. Read the outcomes of calls after this, not before: an
+        outcome may be committed until the lease is taken.
+        """
+        now = server_time(self.database)
+        until = now + timedelta(seconds=seconds)
+        is_free = CallOwnerRow.worker.in_([worker, ""]) | (CallOwnerRow.expires_at < now)
+        mine: set[CallId] = set()
+        for some in chunks(sorted(set(ids))):
+            named = CallOwnerRow.call_id.in_(some)
+            update(self.database, CallOwnerRow, [named, is_free], worker=worker, expires_at=until)
+            rows = [(call_id, worker, micros(until)) for call_id in some]
+            insert_new(self.database, "call_owner", _LEASE, rows)
+            owned = select(
+                self.database, [CallOwnerRow.call_id], named, CallOwnerRow.worker == worker
+            )
+            mine |= {CallId(call_id) for (call_id,) in owned}
+        return mine
+
+    @idempotent_writing
+    def claim(self, claims: Sequence[Claim]) -> None:
+        """Store the messages of long calls; their workers replace any other owner."""
+        rows = [
+            (claim.call_id, claim.worker, micros(claim.expires_at), claim.queue, encode(claim.message))
+            for claim in claims
+        ]  # fmt: skip
+        for row in sorted(rows):  # one at a time: each message may have megabytes
+            insert_rows(self.database, "call_owner", _CLAIM, [row], _REPLACE)
+
+    @idempotent_writing
+    def renew(self, worker: str, seconds: float) -> int:
+        """Renew the leases of all calls of a worker and return their number."""
+        until = server_time(self.database) + timedelta(seconds=seconds)
+        return update(
+            self.database, CallOwnerRow, [CallOwnerRow.worker == worker], expires_at=until
+        )
+
+    @idempotent_writing
+    def release(self, worker: str, ids: Sequence[CallId]) -> None:
+        """End the leases of a worker on these calls."""
+        for some in chunks(ids):
+            named, mine = CallOwnerRow.call_id.in_(some), CallOwnerRow.worker == worker
+            if delete(self.database, CallOwnerRow, named, mine, _IS_UNCLAIMED) < len(some):
+                _abandon_claims(self.database, named, mine)
+
+    @idempotent_writing
+    def release_all(self, worker: str) -> None:
+        """End all leases of a worker, and delete the expired ones of others."""
+        is_over = CallOwnerRow.expires_at < server_time(self.database)
+        delete(self.database, CallOwnerRow, _IS_UNCLAIMED, is_over)
+        _release_all(self.database, worker)
+
+    @reading
+    def expired_claims(self, now: datetime, limit: int) -> list[Claim]:
+        """Return claims whose leases have ended; those that a worker has released have none."""
+        where, order = [_IS_CLAIMED, CallOwnerRow.expires_at < now], (CallOwnerRow.expires_at,)
+        return load(self.database, Claim, CallOwnerRow, *where, order=order, limit=limit)
+
+    def reset_unattended(self) -> int:
+        """Reset the records of running calls whose worker has died; return their number."""
+        return self._reset_unattended() if self._has_unattended() else 0
+
+    @reading
+    def _has_unattended(self) -> bool:
+        where = [CallRow.status == CallStatus.RUNNING, *self._unattended()]
+        return bool(select(self.database, [CallRow.id], *where, limit=1))
+
+    @idempotent_writing
+    def _reset_unattended(self) -> int:
+        return _reset_running(self.database, *self._unattended())
+
+    def _unattended(self) -> list[Any]:
+        alive = AgentRow.select(AgentRow.name).where(AgentRow.status.in_(sorted(ALIVE)))
+        # The leases of living workers expire, too, while the database is unavailable.
+        busy = WorkerRow.select(WorkerRow.name).where(
+            WorkerRow.busy > 0, WorkerRow.agent.in_(alive)
+        )
+        return [
+            CallRow.started_at < self.database.clock.now() - _LEASED_WITHIN,
+            CallRow.id.not_in(leased(self.database)),
+            CallRow.worker.not_in(busy),
+        ]
+
+
+def leased(database: Database) -> Any:
+    """Return the query for the IDs of all calls that have an owner."""
+    is_live = CallOwnerRow.expires_at > server_time(database)
+    return CallOwnerRow.select(CallOwnerRow.call_id).where(is_live)
+
+
+def end_claims(database: Database, *where: Any) -> int:
+    """Delete the messages of these claims and return their number; the leases remain."""
+    return update(database, CallOwnerRow, [_IS_CLAIMED, *where], queue="", message=None)
+
+
+def release_ended(database: Database, worker: str) -> None:
+    """Let other workers run the calls of a worker whose process has ended."""
+    _reset_running(database, CallRow.worker == worker)
+    _release_all(database, worker)
+
+
+def _release_all(database: Database, worker: str) -> None:
+    delete(database, CallOwnerRow, CallOwnerRow.worker == worker, _IS_UNCLAIMED)
+    _abandon_claims(database, CallOwnerRow.worker == worker)
+
+
+def _abandon_claims(database: Database, *where: Any) -> None:
+    """Leave claims without a worker, so that the scheduler sends their messages again."""
+    update(database, CallOwnerRow, where, worker="", expires_at=server_time(database))
+
+
+def _reset_running(database: Database, *where: Any) -> int:
+    """Record that calls do not run any more, and return their number; their messages wait again."""
+    running = [CallRow.status == CallStatus.RUNNING, *where]
+    return update(database, CallRow, running, status=CallStatus.RECEIVED)
