@@ -25,7 +25,7 @@ from flowctl.model.networks.flow import Plug, Processor, Socket, Topology, Track
 from flowctl.model.networks.limits import RateScope
 from flowctl.model.networks.naming import nearest
 from flowctl.model.states import CallStatus, Desired
-from flowctl.planning import rates
+from flowctl.planning import findings, rates
 from flowctl.planning.desired_concurrency import target_concurrency
 from flowctl.recipe.syntax import expression
 from flowctl.services.control import Control
@@ -323,6 +323,7 @@ class Meter:
             status=str(processor.status),
             limiting=limit.reason if limit and limit.processor == processor.name else "",
             lock=processor.lock.sentence if processor.lock else "",
+            finding=next((finding.text for finding in findings.of_processor(processor)), ""),
         )
 
 
