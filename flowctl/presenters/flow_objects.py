@@ -34,9 +34,11 @@ def _processors(control: Control, which: Selection) -> Table:
 
 
 def _processor(control: Control, name: str) -> Sheet:
+    from flowctl.planning import findings
     from flowctl.render.calls import call_tables as traffic_views
     from flowctl.render.cluster import fleet as fleet_views
-    from flowctl.services.cluster import fleet
+    from flowctl.render.cluster.health import with_findings
+    from flowctl.services.cluster import fleet, health
     from flowctl.services.editing import library
     from flowctl.services.monitoring import events
 
@@ -54,7 +56,8 @@ def _processor(control: Control, name: str) -> Sheet:
         ("Events", traffic_views.events(recorded, now)),
     )
     newer = next((item.newest for item in library.outdated(control, [found])), 0)
-    return flow_views.processor_sheet(found, own, tables, now, newer)
+    sheet = flow_views.processor_sheet(found, own, tables, now, newer)
+    return with_findings(sheet, findings.of_processor(health.live(control, found)))
 
 
 def _sockets(control: Control, which: Selection) -> Table:

@@ -27,10 +27,15 @@ def _agents(control: Control, _which: Selection) -> Table:
 
 
 def _agent(control: Control, name: str) -> Sheet:
-    found = fleet.agent(control, name)
+    from flowctl.planning import findings
+    from flowctl.render.cluster.health import with_findings
+
+    found, now = fleet.agent(control, name), control.clock.now()
     claims, own = fleet.assigned_to(control, name)
     unreserved = reserved.unreserved(control, [found])
-    return fleet_views.agent_sheet(found, claims, own, control.clock.now(), unreserved)
+    sheet = fleet_views.agent_sheet(found, claims, own, now, unreserved)
+    has_scheduler = fleet.leader(control) is not None
+    return with_findings(sheet, findings.of_agent(found, own, now, has_scheduler=has_scheduler))
 
 
 def _schedulers(control: Control, _which: Selection) -> Table:

@@ -9,6 +9,7 @@ from flowctl.model.summaries import QueueRow
 from flowctl.presenters.selection import Page, Selection
 from flowctl.render.basics.table import Sheet, Table
 from flowctl.render.calls import call_tables as traffic_views
+from flowctl.render.cluster.health import with_findings
 from flowctl.render.networks import flow_tables as flow_views
 from flowctl.services.control import Control
 from flowctl.services.monitoring import blocked_messages
@@ -34,7 +35,8 @@ def _queue(control: Control, name: str) -> Sheet:
     with suppress(Denied):  # everyone may see the length of a queue
         waiting = queues.peek(control, full, limit=10) if row.ready or row.delayed else []
     oldest = ("Oldest messages", traffic_views.messages(waiting, now))
-    return flow_views.row_sheet("queue", full, flow_views.QUEUES, row, now, oldest)
+    sheet = flow_views.row_sheet("queue", full, flow_views.QUEUES, row, now, oldest)
+    return with_findings(sheet, filter(None, [blocked_messages.finding(row)]))
 
 
 PAGES = {

@@ -52,7 +52,7 @@ def test_the_cursor_stays_on_a_host_that_becomes_a_problem(busy: Home) -> None:
         assert here(screen) == "h2"
         stores.beat(busy.control.store, "h2", status=AgentStatus.SUSPECT)
         await screen.read_again()
-        assert "host h2 is suspect" in screen.text
+        assert "agent h2 is suspect" in screen.text
         assert (shown.item.key, shown.at) == (chosen, before + 1)
 
     busy.play(play, size=(120, 50))

@@ -86,7 +86,7 @@ def raised(home: Home) -> list[Alert]:
             "processor",
             "orders",
             "store",
-            "orders/store has had no executor for 30s",
+            "orders/store is pending, concurrency 0 of 2: no agent has 2 free slots",
             0.0,
             95,
         ),

@@ -43,11 +43,16 @@ def test_what_is_wrong_comes_first_with_the_reason(busy: Home) -> None:
         lines = screen.lines()
         assert lines[2].startswith("! ")
         text = "\n".join(lines[2:12])
-        assert "host h3 is suspect" in text
-        assert "orders/mail is in error, concurrency 0 of 1: ImportError: no module smtp" in text
-        assert "3 dead letters of orders/mail.send" in text
-        assert "calls failed in the last minute" in text
-        assert screen.text.index("! orders/mail") < screen.text.index("· shop/store")
+        assert "agent h3 is suspect" in text
+        assert (
+            "orders/mail is in error, concurrency 0 of 1: mail.deploy1 on h2: ImportError: no module smtp"
+            in text
+        )
+        assert "3 dead letters in orders.mail.send.dead" in text
+        assert (
+            "of orders/enrich failed in the last minute, the last with ValueError: no price" in text
+        )
+        assert screen.text.index("! orders/mail") < screen.text.index("· 1,204 messages waiting")
 
     busy.play(play, size=(120, 50))
 
@@ -156,7 +161,7 @@ def test_moving_filtering_and_staging(busy: Home) -> None:
         await screen.press("plus", "plus")
         await screen.until_says("1>3")
         await screen.press("escape", "escape")
-        await screen.until_says("host h3")
+        await screen.until_says("agent h3")
         await screen.press("Y")
         await screen.until_says("copied: flowctl status")
 

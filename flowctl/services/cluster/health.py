@@ -9,14 +9,16 @@ from functools import partial
 from msgspec import Struct, structs
 
 from flowctl.errors import Refused
+from flowctl.model.cluster.findings import Finding
 from flowctl.model.cluster.fleet import Deployment, Worker
 from flowctl.model.networks.embedding import with_totals
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import HALTED, DeploymentStatus, Desired, ProcessorStatus, WorkerStatus
-from flowctl.planning import blocked
+from flowctl.planning import blocked, findings
 from flowctl.planning.health import health as judge
+from flowctl.planning.health import progress
 from flowctl.services import waiting
-from flowctl.services.cluster import fleet, obstacles, processors, running_calls
+from flowctl.services.cluster import fleet, processors, running_calls
 from flowctl.services.control import Control
 
 _SHOWN = 5
@@ -26,43 +28,12 @@ KEEPS_RUNNING = ("the previous version keeps running", "the version before keeps
 _RECONNECT = 60.0
 """Seconds that a worker may be without database or broker before waiting for it ends: they may be starting."""
 
-_RESTING = {
-    Desired.PAUSED: frozenset({ProcessorStatus.PAUSED}),
-    Desired.STOPPED: frozenset({ProcessorStatus.STOPPED, ProcessorStatus.READY}),
-    Desired.REMOVED: frozenset({ProcessorStatus.STOPPED, ProcessorStatus.READY}),
-}
-
 
 def check_desired(processor: Processor) -> waiting.ConditionState:
     """Return whether a processor is in its desired state, and what is missing."""
-    name, spec = processor.name, processor.spec
-    if spec.network:  # its copies do the work, and have a state of their own
-        return waiting.ConditionState(True, f"{name} is network {spec.network}")
-    if processor.requested_status is not Desired.RUNNING or not spec.enabled:
-        wanted = processor.requested_status if spec.enabled else Desired.STOPPED
-        done = processor.status in _RESTING.get(wanted, frozenset({ProcessorStatus.STOPPED}))
-        if wanted is Desired.PAUSED and not done:
-            return waiting.ConditionState(False, f"{name} is being paused")
-        why = "" if spec.enabled else ": disabled in its recipe (`enabled: false`)"
-        return waiting.ConditionState(done, f"{name} is {processor.status}{why}")
-    if spec.scale is None and spec.cpus == 0:
-        return waiting.ConditionState(
-            processor.running_cpus == 0, f"{name} has no running executors"
-        )
-    wanted_cpus = spec.scale.min if spec.scale else spec.cpus
-    serves = processor.running_cpus >= wanted_cpus and processor.deployed_cpus >= wanted_cpus
-    exact = spec.scale is not None or processor.running_cpus == processor.deployed_cpus == spec.cpus
-    # A recorded shortage may be out of date if the desired concurrency was reduced.
-    tells = processor.status is ProcessorStatus.ERROR or processor.deployed_cpus < wanted_cpus
-    why = f": {processor.error.splitlines()[0]}" if processor.error and tells else ""
-    # Paused workers count as running until each deployment accepts calls again.
-    serves = serves and processor.status is not ProcessorStatus.STARTING
-    state = "in error" if processor.status is ProcessorStatus.ERROR else processor.status
-    if state is ProcessorStatus.RUNNING and not processor.running_cpus:
-        state = ProcessorStatus.STARTING  # its agent replaces the workers
-    sentence = f"{name} is {state}, concurrency {processor.running_cpus} of {wanted_cpus}{why}"
-    remedy = f"flowctl why {name}" if why else waiting.LONGER
-    return waiting.ConditionState(serves and exact, sentence, remedy=remedy)
+    state = progress(processor)
+    remedy = f"flowctl why {processor.name}" if state.has_error else waiting.LONGER
+    return waiting.ConditionState(state.done, state.sentence, remedy=remedy)
 
 
 class Before(Struct, frozen=True, kw_only=True):
@@ -187,7 +158,7 @@ def check_network(
 def _standing(
     control: Control, found: Sequence[Processor], since: Before
 ) -> waiting.ConditionState:
-    seen = [_seen_now(control, processor, since) for processor in found]
+    seen = [live(control, processor, since) for processor in found]
     for processor in seen:
         refuse_broken(processor)
     missing = [(item, state) for item in seen if not (state := _check_placed(control, item)).done]
@@ -247,44 +218,48 @@ def _blocked(
     is_full = is_short and not blocked.is_freeing_room(control.store.fleet.deployments(), agents)
     for processor, state in missing:
         place = processor.network, processor.name
-        why = obstacles.Reason(what="", remedy=f"flowctl why {processor.name}")
+        why = f"flowctl why {processor.name}"
         if not has_scheduler and (
             blocked.needs_scheduler(processor) or _must_move(control, processor)
         ):
-            return _stopped_by(obstacles.NO_SCHEDULER, state)
+            return _blocked_by(findings.NO_SCHEDULER, state)
         if is_full and blocked.lacks_room(processor):  # its sentence has the shortage
-            return _stopped_by(obstacles.without_agent(agents) or why, state)
+            return _blocked_by(
+                findings.missing_agent(agents) or findings.about(processor, "", why), state
+            )
         own, now = control.store.fleet.deployments(*place), control.clock.now()
-        if what := blocked.absent_agent(own, agents, now, has_scheduler=has_scheduler):
-            return _stopped_by(structs.replace(obstacles.NO_AGENT, what=what), state)
+        if absent := blocked.absent_agent(own, agents, now, has_scheduler=has_scheduler):
+            return _blocked_by(absent, state)
         for worker in control.store.fleet.workers(*place):
             if worker.status is WorkerStatus.UNREACHABLE:
-                what = f"its worker cannot work: {gist(worker.reason)}"
-                return _stopped_by(structs.replace(why, what=what), state, _RECONNECT)
+                text = f"its worker cannot work: {gist(worker.reason)}"
+                return _blocked_by(findings.about(processor, text, why), state, _RECONNECT)
     return None
 
 
-def _stopped_by(
-    reason: obstacles.Reason, state: waiting.ConditionState, grace: float = 0.0
+def _blocked_by(
+    obstacle: Finding, state: waiting.ConditionState, grace: float = 0.0
 ) -> waiting.ConditionState:
-    sentence = "; ".join(filter(None, (state.sentence, reason.what)))
-    return waiting.ConditionState(False, sentence, reason.remedy, grace or waiting.GRACE)
+    sentence = "; ".join(filter(None, (state.sentence, obstacle.text)))
+    return waiting.ConditionState(False, sentence, obstacle.remedy, grace or waiting.GRACE)
 
 
 def with_consumer(
     control: Control, queue: str, state: waiting.ConditionState
 ) -> waiting.ConditionState:
     """Return a condition that needs the consumer of a queue, with the obstacle if that takes no messages."""
-    what = unserved_queue(control, queue)
-    if not what:
+    text = unserved_queue(control, queue)
+    if not text:
         return state
     network, name = consumer_of(control, queue)
     if not name:
-        return _stopped_by(obstacles.Reason(what=what, remedy=f"flowctl queue peek {queue}"), state)
-    found = _seen_now(control, control.store.flows.processor(name, network), NOTHING_BEFORE)
+        return _blocked_by(
+            findings.about_queue(queue, "", text, f"flowctl queue peek {queue}"), state
+        )
+    found = live(control, control.store.flows.processor(name, network))
     desired = check_desired(found)
     if found.closed or desired.done or found.status is ProcessorStatus.ERROR:
-        return _stopped_by(obstacles.Reason(what=what, remedy=f"flowctl why {name}"), state)
+        return _blocked_by(findings.about(found, text, f"flowctl why {name}"), state)
     both = structs.replace(state, sentence=f"{state.sentence}; {desired.sentence}")
     return _blocked(control, [(found, both)]) or state
 
@@ -318,24 +293,24 @@ def _some(names: Sequence[str]) -> str:
 def reached(control: Control, network: str, name: str) -> waiting.ConditionState:
     """Return the progress of a processor without waiting."""
     found = control.store.flows.processor(name, network)
-    return check_desired(_seen_now(control, found, NOTHING_BEFORE))
+    return check_desired(live(control, found))
 
 
 def _hindered(control: Control, missing: waiting.ConditionState) -> waiting.ConditionState:
     """Add a missing scheduler or agent to the sentence, if that is the cause."""
-    absent = obstacles.daemons(fleet.leader(control), fleet.agents(control))
+    absent = findings.missing_daemons(fleet.leader(control), fleet.agents(control))
     if not absent:
         return missing
     return waiting.ConditionState(
-        False, f"{missing.sentence}; {absent[0].what}", remedy=absent[0].remedy
+        False, f"{missing.sentence}; {absent[0].text}", remedy=absent[0].remedy
     )
 
 
 def unserved(control: Control, network: str, name: str) -> str:
     """Return why the calls of a processor are not executed now; empty if they are."""
-    found = _seen_now(control, control.store.flows.processor(name, network), NOTHING_BEFORE)
-    if found.closed:
-        return f"gate {name} is closed"
+    found = live(control, control.store.flows.processor(name, network))
+    if gate := findings.closed_gate(found):
+        return gate.text
     standing = check_desired(found)
     is_resting = standing.done and found.spec.scale is not None
     if (found.running_cpus and found.status is ProcessorStatus.RUNNING) or is_resting:
@@ -361,7 +336,8 @@ def unserved_queue(control: Control, queue: str) -> str:
     return unserved(control, network, processor) if processor else f"{queue} has no consumer"
 
 
-def _seen_now(control: Control, processor: Processor, since: Before) -> Processor:
+def live(control: Control, processor: Processor, since: Before = NOTHING_BEFORE) -> Processor:
+    """Return a processor with its current status, without errors from before a change."""
     mine = (processor.network, processor.name)
     is_changed = (
         since.versions.get(mine) != _version(processor)

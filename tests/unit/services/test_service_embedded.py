@@ -134,7 +134,7 @@ def test_undo_and_restore_bring_back_the_copies(control: Control) -> None:
 def test_it_does_not_delay_others(control: Control) -> None:
     assert health.check_desired(processors.find(control, "shop/pay")).done
     _, reasons = why.why(control, "shop/pay")
-    assert {reason.what.partition(":")[0] for reason in reasons} == {"pay-book", "pay-till"}
+    assert {reason.text.partition(":")[0] for reason in reasons} == {"pay-book", "pay-till"}
 
 
 def test_its_sockets_can_be_called(control: Control) -> None:

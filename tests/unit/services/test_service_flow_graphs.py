@@ -141,8 +141,6 @@ def test_an_empty_queue_does_not_drain(control: Control) -> None:
         [Sample(at=at, kind="queue", object=QUEUE, metric="ready", value=15.0)]
     )
     (level,) = [
-        queue_rate
-        for queue_rate in queue_rates.listed(control, "", queue_rates.measured(control))
-        if queue_rate.name == QUEUE
+        queue_rate for queue_rate in queue_rates.listed(control) if queue_rate.name == QUEUE
     ]
     assert (level.ready, level.trend) == (0, Trend.STEADY)
