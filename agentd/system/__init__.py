@@ -1,1 +1,1 @@
-"""System calls and files, for all other folders."""
+"""System calls and the lock of an agent, for all other folders."""
