@@ -18,6 +18,7 @@ from agentd.provisioning import codefiles
 from flowctl import decoding
 from flowctl.errors import FlowError
 from flowctl.model.cluster.requests import CodeQuery, Request, RequestKind
+from flowctl.system.polling import poll
 
 if TYPE_CHECKING:
     from flowctl.services.control import Control
@@ -73,14 +74,14 @@ class LogServer:
             raise
 
     def _serve(self, control: Control) -> None:
-        never = threading.Event()
         answers: dict[str, Responder] = {}
-        while requests := self._live_requests(control):
+        for _ in poll(_PAUSE):
+            if not (requests := self._live_requests(control)):
+                return
             try:
                 self._answer(control, requests, answers)
             except FlowError as error:
                 _log.warning("cannot answer a log request: %s", error)
-            never.wait(_PAUSE)
 
     def _live_requests(self, control: Control) -> dict[str, Request]:
         """Return the requests that have not expired; if there are none, this thread ends."""

@@ -13,6 +13,7 @@ from pathlib import Path
 import msgspec
 
 from flowctl import decoding
+from flowctl.clock import boot_id
 from flowctl.model.cluster.requests import Request, RequestKind
 from flowctl.model.states import AgentStatus
 from flowctl.services.control import Control
@@ -51,8 +52,10 @@ _FILTER = decoding.json_decoder(Filter)
 
 def place(folder: Path) -> str:
     """Return an identifier of a folder that is unique among all hosts."""
-    boot = Path("/proc/sys/kernel/random/boot_id")
-    kernel = boot.read_text().strip() if boot.exists() else os.uname().nodename
+    try:
+        kernel = boot_id()
+    except OSError:  # hidden from services with ProcSubset=pid
+        kernel = os.uname().nodename
     try:
         found = folder.stat()
     except OSError:
