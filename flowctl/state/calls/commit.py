@@ -208,26 +208,25 @@ def _delete_dependents(
 
     Values of a failed or purged call are kept with its record, since its message may return.
     """
-    # A single statement writes nothing if one of its calls has a row in these tables.
-    tables = [] if isinstance(database, DeferredWrites) else non_empty(database, DEPENDENT_TABLES)
-    if tables:
-        calls = [outcome.call for outcome in (*winners, *untracked)]
-        ended = [call.id for call in calls if call.status in TERMINAL]
+    if isinstance(database, DeferredWrites):
+        return  # the statement writes nothing if one of its calls has a row in `DEPENDENT_TABLES`
+    tables = non_empty(database, DEPENDENT_TABLES)
+    if not tables:
+        return
+    calls = [outcome.call for outcome in (*winners, *untracked)]
+    ended = [call.id for call in calls if call.status in TERMINAL]
+    if CLAIMS in tables:
+        for some in chunks([call.id for call in calls]):
+            end_claims(database, CallOwnerRow.call_id.in_(some))
+    if "cancel" in tables:
+        delete_keys(database, "cancel", "call_id", ended)
+    if "firing" in tables:
         may_return = {
             outcome.call.id
             for outcome in winners
             if outcome.call.status is CallStatus.FAILED or not outcome.call.worker
         }
-        ids = {
-            "cancel": ended,
-            "firing": [id_ for id_ in ended if id_ not in may_return],
-        }
-        for table in tables:
-            if table in ids:
-                delete_keys(database, table, "call_id", ids[table])
-        if CLAIMS in tables:
-            for some in chunks([call.id for call in calls]):
-                end_claims(database, CallOwnerRow.call_id.in_(some))
+        delete_keys(database, "firing", "call_id", [id_ for id_ in ended if id_ not in may_return])
 
 
 def _close_untracked(database: Database, calls: Mapping[CallId, Call]) -> None:
