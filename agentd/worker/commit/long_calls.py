@@ -1,7 +1,7 @@
-"""Decides which running calls are recorded before they end, and which are leased.
+"""Decides which running calls are recorded before they end, and which are claimed.
 
 A call of milliseconds is recorded once, when it ends. After a second it is recorded as running.
-After five minutes it is held by a lease in the database instead of an unacknowledged delivery,
+After five minutes its message is stored with its lease in the database and acknowledged,
 because the broker's acknowledgement timeout would redeliver it while it still runs.
 """
 

@@ -29,7 +29,7 @@ FUNCTIONS = """
 DO $$
 BEGIN
     IF to_regprocedure('flowctl_hosts()') IS NULL THEN
-        INSERT INTO account_host SELECT name, '*' FROM account WHERE role = 'agent'
+        INSERT INTO account_host (account, host) SELECT name, '*' FROM account WHERE role = 'agent'
         ON CONFLICT DO NOTHING;
     END IF;
 END
@@ -81,7 +81,7 @@ BEGIN
             AND NOT EXISTS (SELECT 1 FROM agent WHERE agent.name = host)
         FOR UPDATE SKIP LOCKED
     );
-    INSERT INTO account_host VALUES (session_user, reported) ON CONFLICT DO NOTHING;
+    INSERT INTO account_host (account, host) VALUES (session_user, reported) ON CONFLICT DO NOTHING;
     RETURN NEW;
 END
 $$;

@@ -33,12 +33,13 @@ class _Mirror(NamedTuple):
 
 _INSERT, _DELETE, _WRITE = ("INSERT",), ("DELETE",), ("INSERT", "UPDATE")
 _WRITE_MESSAGE = ("INSERT", "UPDATE OF message")
+_LEASE = "lease (name, holder, term, expires_at)"
 _REPLACE_LEASE = """ON CONFLICT (name) DO UPDATE
     SET holder = excluded.holder, term = excluded.term, expires_at = excluded.expires_at"""
 
 _OWNERS = (
     _Mirror("call_owner", _WRITE, f"""
-        INSERT INTO lease SELECT 'call/' || NEW.call_id, NEW.worker, 0, NEW.expires_at
+        INSERT INTO {_LEASE} SELECT 'call/' || NEW.call_id, NEW.worker, 0, NEW.expires_at
         WHERE NEW.worker <> '' {_REPLACE_LEASE};
         DELETE FROM lease WHERE NEW.worker = '' AND name = 'call/' || NEW.call_id;"""),
     _Mirror("call_owner", ("UPDATE",), """
@@ -46,7 +47,8 @@ _OWNERS = (
         UPDATE claim SET worker = NEW.worker, expires_at = NEW.expires_at WHERE call_id = NEW.call_id;""",
         "OLD.queue <> ''"),
     _Mirror("call_owner", _WRITE_MESSAGE, """
-        INSERT INTO claim VALUES (NEW.call_id, NEW.queue, NEW.message, NEW.worker, NEW.expires_at)
+        INSERT INTO claim (call_id, queue, message, worker, expires_at)
+        VALUES (NEW.call_id, NEW.queue, NEW.message, NEW.worker, NEW.expires_at)
         ON CONFLICT (call_id) DO UPDATE SET queue = excluded.queue, message = excluded.message;""",
         "NEW.queue <> ''"),
     _Mirror("call_owner", _DELETE, """
@@ -64,7 +66,8 @@ _OWNERS = (
         FROM claim WHERE claim.call_id = call_owner.call_id AND claim.call_id = substr(OLD.name, 6);""",
         "OLD.name LIKE 'call/%'"),
     _Mirror("claim", _WRITE_MESSAGE, """
-        INSERT INTO call_owner VALUES (NEW.call_id, NEW.worker, NEW.expires_at, NEW.queue, NEW.message)
+        INSERT INTO call_owner (call_id, worker, expires_at, queue, message)
+        VALUES (NEW.call_id, NEW.worker, NEW.expires_at, NEW.queue, NEW.message)
         ON CONFLICT (call_id) DO UPDATE SET queue = excluded.queue, message = excluded.message;"""),
     _Mirror("claim", _WRITE, """
         UPDATE call_owner SET worker = NEW.worker, expires_at = NEW.expires_at
@@ -86,10 +89,10 @@ _IS_REPORT = "({0}.name LIKE 'cancelled/%/%' OR {0}.name LIKE 'plugs/%/%')"
 
 _REPORTS = (
     _Mirror("worker_report", _WRITE, f"""
-        INSERT INTO lease SELECT 'cancelled/' || {_PLACE.format("NEW")}, {_PROCESS.format("NEW")},
+        INSERT INTO {_LEASE} SELECT 'cancelled/' || {_PLACE.format("NEW")}, {_PROCESS.format("NEW")},
             NEW.last_cancellation, NEW.expires_at
         WHERE NEW.last_cancellation IS NOT NULL {_REPLACE_LEASE};
-        INSERT INTO lease SELECT 'plugs/' || {_PLACE.format("NEW")}, {_PROCESS.format("NEW")},
+        INSERT INTO {_LEASE} SELECT 'plugs/' || {_PLACE.format("NEW")}, {_PROCESS.format("NEW")},
             NEW.plugs_checksum, 0
         WHERE NEW.plugs_checksum IS NOT NULL {_REPLACE_LEASE};"""),
     _Mirror("worker_report", _DELETE, f"""
@@ -124,7 +127,7 @@ _ACCEPTED = "'{}'"
 
 _REQUESTS = (
     _Mirror("daemon_request", _INSERT, f"""
-        INSERT INTO ask VALUES ({_ASK_ID.format("NEW")}, CASE
+        INSERT INTO ask (id, body, asker, expires_at) VALUES ({_ASK_ID.format("NEW")}, CASE
             WHEN NEW.kind IN ('logs', 'queue') OR NEW.body LIKE '%"since":%' THEN NEW.body
             WHEN NEW.body = '{{}}' THEN {_NO_LOGS} || '}}'
             ELSE {_NO_LOGS} || ',' || substr(NEW.body, 2)
@@ -143,7 +146,8 @@ _REQUESTS = (
             SELECT id FROM told WHERE ask_id = {_ASK_OF_RESPONSE.format("OLD")} AND body = OLD.body
             ORDER BY id LIMIT 1);"""),
     _Mirror("ask", _INSERT, f"""
-        INSERT INTO daemon_request (id, kind, body, requester, expires_at) VALUES ({_REQUEST_ID.format("NEW.id")}, CASE
+        INSERT INTO daemon_request (id, kind, body, requester, expires_at)
+        VALUES ({_REQUEST_ID.format("NEW.id")}, CASE
             WHEN NEW.id LIKE 'queue/%' THEN 'queue'
             WHEN NEW.id LIKE 'held/%' THEN 'held_messages'
             WHEN replace(NEW.body, ' ', '') LIKE '%"code_of":""%' THEN 'unused_images'
@@ -170,13 +174,14 @@ _REQUESTS = (
 _HOST_LEASE = "'host/' || {0}.account || '/' || replace({0}.host, '*', '')"
 _HOSTS = (
     _Mirror("account_host", _INSERT, f"""
-        INSERT INTO lease VALUES ({_HOST_LEASE.format("NEW")}, NEW.host, 0, 0) ON CONFLICT (name) DO NOTHING;"""),
+        INSERT INTO {_LEASE}
+        VALUES ({_HOST_LEASE.format("NEW")}, NEW.host, 0, 0) ON CONFLICT (name) DO NOTHING;"""),
     _Mirror("account_host", _DELETE, f"""
         DELETE FROM lease WHERE name = {_HOST_LEASE.format("OLD")};"""),
 )  # fmt: skip
 """Only functions of the database write them, and the previous release only lists them."""
 
-_MIRRORS = (*_OWNERS, *_REPORTS, *_REQUESTS, *_HOSTS)
+_MIRRORS = (*_OWNERS, *_REPORTS, *_REQUESTS)
 _NAME = "flowctl_previous_release"
 """The names of all triggers and functions begin with it."""
 
@@ -185,7 +190,7 @@ _SQLITE = """
 CREATE TRIGGER IF NOT EXISTS {name} AFTER {event} ON {table}
 WHEN {condition} AND NOT EXISTS (SELECT 1 FROM counter WHERE name = 'mirror')
 BEGIN
-    INSERT INTO counter VALUES ('mirror', 0);{statements}
+    INSERT INTO counter (name, value) VALUES ('mirror', 0);{statements}
     DELETE FROM counter WHERE name = 'mirror';
 END"""
 _POSTGRES = """
@@ -225,7 +230,7 @@ def _installed(database: Database) -> list[str]:
 
 
 def _sqlite() -> Iterator[str]:
-    for number, mirror in enumerate(_MIRRORS):
+    for number, mirror in enumerate(_MIRRORS):  # without hosts: SQLite has no accounts
         for event in mirror.events:
             name = f"{_NAME}_{number:02}_{event[:6].lower()}"
             yield _SQLITE.format(name=name, event=event, **mirror._asdict())
@@ -233,7 +238,7 @@ def _sqlite() -> Iterator[str]:
 
 def _postgres(database: Database) -> Iterator[str]:
     (schema,) = database.execute("SELECT quote_ident(current_schema())").fetchone()
-    for number, mirror in enumerate(_MIRRORS):
+    for number, mirror in enumerate((*_MIRRORS, *_HOSTS)):
         condition = mirror.condition + ("" if mirror in _HOSTS else f" AND {_IS_NO_COPY}")
         values = mirror._replace(condition=condition)._asdict()
         event = " OR ".join(mirror.events)
