@@ -21,7 +21,7 @@ from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.services.calls import canvases
 from flowctl.services.calls.results import RecordedCall
-from flowctl.services.cluster import health, processors
+from flowctl.services.cluster import processors
 from flowctl.services.networks import applying, recipes, sockets
 from flowctl.services.networks.recipes import Recipe
 
@@ -151,20 +151,16 @@ class Flow:
             self._refuse_other(parsed)
         timeout = timeout_seconds(timeout)
         with within(timeout or None):
-            since = health.before(control) if wait else health.NOTHING_BEFORE
             plans = applying.plan(control, found)
             for planned in plans:
                 _warn(planned.warnings)
-            try:
-                is_changed = applying.carry_out(
-                    control, plans, on_applied=lambda done: _warn(done.notes)
-                )
-            finally:
-                self._session.forget()
-            if wait:
-                for parsed in found:
-                    health.await_network(control, parsed.spec.name, since=since, timeout=timeout)
-        return is_changed
+            return applying.carry_out(
+                control, plans, wait=wait, timeout=timeout, on_applied=self._on_applied
+            )
+
+    def _on_applied(self, applied: applying.Applied) -> None:
+        self._session.forget()
+        _warn(applied.notes)
 
     @staticmethod
     def run_local(

@@ -360,6 +360,9 @@ def test_a_repository_that_cannot_be_read_here_is_described_by_hand(home: Home) 
         await shown.press("enter")
         await shown.until_says("draft: 1 processor added")
         await shown.press("enter")
+        await shown.until_says("Apply this draft?")
+        assert "its sources keep their commit" in shown.text
+        await shown.press("y")
         await shown.until_says("network shop applied: 3 added")
 
     home.play(play)

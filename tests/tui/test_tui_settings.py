@@ -113,6 +113,8 @@ def test_a_source_is_replaced_once_it_is_complete(home: Home) -> None:
         await shown.until_gone("not in the draft yet")
         await shown.until_says("draft: 1 changed")
         await shown.press("escape", "escape", "enter")
+        await shown.until_says("its sources keep their commit")
+        await shown.press("y")
         await shown.until_says("network shop applied: 0 added, 1 changed")
 
     home.play(play, size=(100, 30))

@@ -8,6 +8,7 @@ from typing import Annotated
 
 import typer
 
+from flowctl.cli.commands.recipe import warn
 from flowctl.cli.frame.completion import complete_address
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import show_done
@@ -47,6 +48,7 @@ def edit(
     with session.control() as control:
         planned = _planned(session, control, editing.draft(control, kind, name))
         found = recipes.with_affected(control, planned)
+        warn(session, [found])
         tell(plan_text(found.changes, found.waiting, found.affected))
         session.confirm("Apply?", yes=yes)
         said = editing.apply(control, found)

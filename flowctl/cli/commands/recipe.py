@@ -17,11 +17,9 @@ from flowctl.cli.frame.output import emit, save, say, show_document, show_object
 from flowctl.cli.frame.parameters import Timeout, Wait, Yes
 from flowctl.cli.frame.session import Session, read_stdin, session_of
 from flowctl.cli.frame.streams import tell
-from flowctl.clock import within
 from flowctl.errors import InvalidInput
 from flowctl.recipe.syntax.times import seconds
 from flowctl.render.networks.changes import diff_text, plan_document, plan_text
-from flowctl.services.cluster import health
 from flowctl.services.control import Control
 from flowctl.services.networks import applying, recipes, versions
 from flowctl.services.networks.recipes import Plan
@@ -175,11 +173,10 @@ def carry_out(
     action: str = "apply",
 ) -> None:
     """Apply plans and report the results; `action` is its name in the change log."""
-    with within(limit or None):
-        since = health.before(control) if wait else health.NOTHING_BEFORE
-        applying.carry_out(control, plans, action, partial(_show_applied, session))
-        if wait:
-            _await_networks(session, control, plans, since, limit)
+    applying.carry_out(
+        control, plans, action, wait=wait, timeout=limit,
+        on_applied=partial(_show_applied, session), on_progress=partial(say, session.flags),
+    )  # fmt: skip
 
 
 def warn(session: Session, plans: Sequence[Plan]) -> None:
@@ -208,24 +205,6 @@ def _show_applied(session: Session, applied: applying.Applied) -> None:
     else:
         document = plan_document(item.changes, item.waiting, item.revision)
         show_object("applied", document, session.flags)
-
-
-def _await_networks(
-    session: Session,
-    control: Control,
-    plans: Sequence[Plan],
-    since: health.Before,
-    limit: float,
-) -> None:
-    for item in plans:
-        said = health.await_network(
-            control,
-            item.changes.network,
-            since=since,
-            timeout=limit,
-            on_change=lambda sentence: say(session.flags, f"waiting: {sentence}"),
-        )
-        say(session.flags, said)
 
 
 @export_app.command(

@@ -115,8 +115,9 @@ class ObjectEditor:
 
 
 def plan_lines(found: Plan, most: int | None = _SHOWN) -> list[Line]:
-    """Return the lines of a plan: at most so many changes, and everything that they affect."""
-    return _lines(plan_text(found.changes, found.waiting, found.affected), most)
+    """Return the lines of a plan: its warnings, at most so many changes, and everything that they affect."""
+    warnings = [line((printable(warning), Tone.WARN)) for warning in found.warnings]
+    return [*warnings, *_lines(plan_text(found.changes, found.waiting, found.affected), most)]
 
 
 def changes_lines(changes: Changes) -> list[Line]:

@@ -132,7 +132,7 @@ class NetworkEditor:
 
     def _list_changes(self, draft: Draft) -> None:
         """Show the changes of a draft at once, and then what they affect in the network."""
-        screen, rows = self._screen, [*_warnings(draft), *changes_lines(draft.changes)]
+        screen, rows = self._screen, changes_lines(draft.changes)
         sheet = TextSheet(f"Draft of {draft.network}", rows)
         screen.open_panel(sheet)
 
@@ -143,7 +143,7 @@ class NetworkEditor:
 
         def count(control: Control) -> None:
             planned = recipes.with_affected(control, drafts.plan(control, draft))
-            screen.call_later(show, [*_warnings(draft), *plan_lines(planned, most=None)])
+            screen.call_later(show, plan_lines(planned, most=None))
 
         def on_error(error: FlowError) -> None:
             screen.call_later(show, [line((_reason(error), Tone.BAD)), *rows])
@@ -251,13 +251,13 @@ class NetworkEditor:
 
         def plan(control: Control) -> None:
             planned = recipes.with_affected(control, drafts.plan(control, draft))
-            screen.call_later(decide, planned, _warnings(draft))
+            screen.call_later(decide, planned)
 
-        def decide(planned: Plan, warnings: Sequence[Line]) -> None:
+        def decide(planned: Plan) -> None:
             present = store.of(draft.network)
             # Another cluster has another store. Changes of other users leave the steps as they are.
             if screen.drafts is store and present is not None and present.steps == draft.steps:
-                self._decide(present, planned, warnings)
+                self._decide(present, planned)
             else:
                 words = "not applied: the draft was changed or discarded in the meantime"
                 screen.show_message(words, Tone.WARN)
@@ -277,7 +277,7 @@ class NetworkEditor:
             TextSheet("The draft was not applied", [*lines, *more], "Esc close")
         )
 
-    def _decide(self, draft: Draft, planned: Plan, warnings: Sequence[Line]) -> None:
+    def _decide(self, draft: Draft, planned: Plan) -> None:
         screen, guard = self._screen, self._screen.cockpit.guard
         removes = any(change.action == "remove" for change in planned.changes.changes)
 
@@ -289,9 +289,8 @@ class NetworkEditor:
         def apply() -> None:
             self._action_runner.carry_out(act, _COMMAND)
 
-        if removes or guard or warnings or planned.affected or planned.waiting:
-            rows = [*warnings, *plan_lines(planned)]
-            screen.confirm(rows, apply, guard, "Apply this draft?")
+        if removes or guard or planned.warnings or planned.affected or planned.waiting:
+            screen.confirm(plan_lines(planned), apply, guard, "Apply this draft?")
         else:
             apply()
 
@@ -312,10 +311,6 @@ _DELETE: dict[str, Callable[[str], Edit]] = {
     "socket": network_edits.without_socket,
     "plug": network_edits.without_plug,
 }
-
-
-def _warnings(draft: Draft) -> list[Line]:
-    return [line((text, Tone.WARN)) for text in recipes.warnings(draft.spec)]
 
 
 def _reason(error: FlowError) -> str:
