@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import Any
 
 import pytest
+from msgspec import structs
 
 from agentd.worker.call.active_call import DOUBTED_AFTER, ActiveCall, CallState
 from agentd.worker.call.routing import MAX_HOPS
@@ -15,7 +17,7 @@ from flowctl.model.calls.plug_messages import ABSENT
 from flowctl.model.ids import alone
 from flowctl.model.networks.flow import Argument, Task
 from flowctl.model.networks.limits import Rate
-from tests.flows import NOW, item, plug, route
+from tests.flows import NOW, item, plug, route, socket
 from tests.playbook import assigned
 
 TASK = Task(
@@ -170,3 +172,18 @@ def test_the_start_of_a_suspect_call_is_counted_once_when_an_executor_is_free(
     assert executors.started == []
     admission.admit([call], 0.0)
     assert executors.started == ["c1", "c2"]
+
+
+def test_a_scheduled_call_ends_if_its_schedule_was_removed_while_it_was_queued(
+    admission: Admission, executors: Executors
+) -> None:
+    admission.assign(structs.replace(assigned(), sockets=(socket(),)))  # changed at NOW
+    before = NOW - timedelta(seconds=1)
+    queued = new("queued", scheduled=True, sent_at=before)
+    retried = new("retried", scheduled=True, sent_at=before, attempt=2)
+    others = [new("later", scheduled=True, sent_at=NOW), new("manual", sent_at=before)]
+    ((call, outcome),) = admission.admit([queued, retried, *others], 0.0).ended
+    assert call is queued
+    assert outcome.failure is not None
+    assert outcome.failure.message == "its schedule was removed before it started"
+    assert executors.started == ["retried", "later", "manual"]
