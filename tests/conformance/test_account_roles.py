@@ -8,6 +8,7 @@ from itertools import count
 
 import pytest
 from msgspec import structs
+from msgspec.structs import replace
 
 from flowctl.errors import Denied
 from flowctl.model.calls.canvas import Canvas, Launch, Pipeline, Step
@@ -138,6 +139,8 @@ def lead(store: Store) -> None:
         sentence="",
     )  # fmt: skip
     store.alerts.change([alert], [], term=lease.term)
+    store.alerts.reword([replace(alert, sentence="changed")], term=lease.term)
+    assert replace(alert, sentence="changed") in store.alerts.list()
     store.alerts.change([], [alert], term=lease.term)
     store.traffic.calls.expire(now - timedelta(days=30), 10, with_cancellations=True)
     store.retention.propose({"calls": float(next(_NUMBERS))})
