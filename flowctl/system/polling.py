@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import random
+import os
 from collections.abc import Iterator
 from math import inf
 from threading import Event
@@ -37,7 +37,9 @@ def poll(
     stop = stop or Event()
     while attempt < attempts and (left := began + timeout - clock.monotonic()) > 0:
         seconds = pause.delay(attempt) if isinstance(pause, Backoff) else pause
-        if stop.wait(min(left, seconds * (1 - jitter * random.random()))):
+        # Not from `random`, whose state belongs to the program that uses the client.
+        saved = jitter and jitter * os.urandom(1)[0] / 256
+        if stop.wait(min(left, seconds * (1 - saved))):
             return
         attempt += 1
         yield clock.monotonic() - began

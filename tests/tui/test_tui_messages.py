@@ -42,7 +42,7 @@ def test_messages_are_read_and_stay(waits: Home) -> None:
         await screen.press("4")
         await screen.until_says("shop.parse.do")
         await screen.press("/", *"^shop.parse.do", "enter", "m")
-        await screen.until_says("3 messages")
+        await screen.until_says("3 messages  r refreshes")
         assert "plain words" in screen.text
         await screen.press("enter")
         await screen.until_says('"order": 17,')
@@ -57,11 +57,11 @@ def test_messages_are_read_and_stay(waits: Home) -> None:
 def test_one_is_deleted_and_brought_back_and_one_is_moved(waits: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run("peek q/shop.parse.do")
-        await screen.until_says("3 messages")
+        await screen.until_says("3 messages  r refreshes")
         await screen.press("j", "D")
         await screen.until_says("flowctl queue rm shop.parse.do")
         await screen.press("y")
-        await screen.until_says("2 messages")
+        await screen.until_says("2 messages  r refreshes")
         assert waiting(waits) == ["0", "2"]
         await screen.press("z")
         await screen.until_says("undone: remove")
@@ -80,7 +80,7 @@ def test_one_is_deleted_and_brought_back_and_one_is_moved(waits: Home) -> None:
 def test_dead_letters_are_marked_and_sent_back(waits: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run(f"peek q/{DEAD}")
-        await screen.until_says("2 messages")
+        await screen.until_says("2 messages  r refreshes")
         await screen.until_says("ValueError: no address")
         await screen.press("asterisk", "Q")
         await screen.until_says("2 message")
@@ -94,14 +94,14 @@ def test_dead_letters_are_marked_and_sent_back(waits: Home) -> None:
 def test_what_is_gone_says_so_and_a_run_that_is_unknown_too(waits: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run("peek q/shop.parse.do")
-        await screen.until_says("3 messages")
+        await screen.until_says("3 messages  r refreshes")
         waits.control.broker.purge(QUEUE)  # leaves no record of the run
         await screen.press("enter")
         await screen.until_says('message "00000000')
         await screen.press("escape", "r")
         await screen.until_says("no messages")
         screen.main_screen.command_line.run(f"peek q/{DEAD}")
-        await screen.until_says("2 messages")
+        await screen.until_says("2 messages  r refreshes")
         await screen.press("t")
         await screen.until_says("run run trace")
         await screen.until_says('call "run"')

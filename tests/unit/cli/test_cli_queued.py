@@ -26,7 +26,7 @@ def test_a_call_that_waits_is_found_by_its_id(tmp_path: Path) -> None:
     result = command("result", first)
     assert (result.code, "is queued and has no result yet" in result.err) == (4, True), result
     assert (
-        "w.p.f is waiting: p is starting, concurrency 0 of 1"
+        "w.p.f is waiting: w/p is starting, concurrency 0 of 1"
         in command.ok("queue", "peek", "p.f").err
     )
     for words in (["show", "call"], ["trace"], ["result"]):

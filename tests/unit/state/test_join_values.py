@@ -17,7 +17,7 @@ def test_a_call_that_ends_meanwhile_is_known_all_the_same(
     def look_up(_database: Any, query: str, _looks: Any) -> list[tuple[Any, ...]]:
         is_over = next(left) <= 0
         if "FROM firing" in query and not is_over:
-            return [("c1", 0, "s", "k", "a", b'{"id": "m", "run_id": "r", "body": ""}', "json")]
+            return [("c1", 0, "s", "k", "a", b'{"id": "m", "run_id": "r", "body": ""}')]
         return [("c1",)] if "FROM call" in query and is_over else []
 
     monkeypatch.setattr(join_values, "look_up", look_up)
