@@ -224,7 +224,7 @@ def _queues(overview: Overview, width: int) -> Iterator[Item]:
 def _queue(queue: QueueRates, size: int, width: int) -> Line:
     dead = queue.role == "dead"
     tone = Tone.BAD if dead else Tone.WARN if queue.status else Tone.NOTE
-    why = "  dead letters" if dead else "  no consumer" if queue.status else ""
+    why = "  dead letters" if dead else f"  {queue.reason}" if queue.status else ""
     rates = ""
     if not dead and queue.in_rate is not None and queue.out_rate is not None:
         rates = f"  {_rate(queue.in_rate):>7} in {_rate(queue.out_rate):>7} out"

@@ -18,6 +18,7 @@ from flowctl.services.queues import queues
 from flowctl.services.queues.orphaned_queues import LEFT
 
 UNREAD = "no consumer"
+_BUSY = "all executors are busy"
 _ORPHAN = "its socket or plug was removed"
 
 
@@ -56,10 +57,21 @@ def explained(
     }
     readers = {end.queue: known.get((end.network, _reader(end))) for end in ends}
     limits = {end.queue: end.spec.queue.max_length for end in ends}
+    is_unread = any(row.ready and not row.consumers and readers.get(row.name) for row in rows)
+    busy = _fully_busy(control, network) if is_unread else set()
     return [
-        replace(row, reason=_reason(row, readers.get(row.name), limits.get(row.name, 0)))
+        replace(row, reason=_reason(row, readers.get(row.name), limits.get(row.name, 0), busy))
         for row in rows
     ]
+
+
+def _fully_busy(control: Control, network: str) -> set[tuple[str, str]]:
+    """Return the (network, processor) whose executors all run calls; workers stop consuming during long ones."""
+    is_full: dict[tuple[str, str], bool] = {}
+    for worker in control.store.fleet.workers(network):
+        key = worker.network, worker.processor
+        is_full[key] = is_full.get(key, True) and 0 < worker.executors <= worker.busy
+    return {key for key in is_full if is_full[key]}
 
 
 def reason(control: Control, queue: str) -> str:
@@ -96,7 +108,7 @@ def _reader(end: Socket | Plug) -> str:
     return end.processor if isinstance(end, Socket) else end.spec.target.partition(".")[0]
 
 
-def _reason(row: QueueRow, reader: Processor | None, limit: int) -> str:
+def _reason(row: QueueRow, reader: Processor | None, limit: int, busy: set[tuple[str, str]]) -> str:
     if not row.ready or row.role in ("dead", "trash"):
         return ""
     if reader is None:
@@ -107,5 +119,6 @@ def _reason(row: QueueRow, reader: Processor | None, limit: int) -> str:
         else ""
     )
     cause = obstacle(reader)
-    why = cause.text if cause else "" if row.consumers else UNREAD
+    unread = _BUSY if (reader.network, reader.name) in busy else UNREAD
+    why = cause.text if cause else "" if row.consumers else unread
     return "; ".join(filter(None, (why, full)))

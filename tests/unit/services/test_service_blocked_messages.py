@@ -33,7 +33,7 @@ def declare(control: Control, **fields: object) -> None:
     queues.declare(control, queues.specs_of(control.store.flows.sockets(), []))
 
 
-def serve(control: Control) -> None:
+def serve(control: Control, busy: int = 0) -> None:
     """Have a worker serve it on one cpu."""
     stores.beat(control.store, "h1")
     step = Create(network="shop", processor="p", agent="h1", deployment="p.deploy1", cpus=1)
@@ -42,7 +42,7 @@ def serve(control: Control) -> None:
     control.store.fleet.beat_worker(
         WorkerBeat(
             name="h1.shop.p.worker.1", network="shop", processor="p", deployment="p.deploy1",
-            agent="h1", pid=1, executors=1, status=WorkerStatus.RUNNING, busy=0, restarts=0,
+            agent="h1", pid=1, executors=1, status=WorkerStatus.RUNNING, busy=busy, restarts=0,
             cpu_percent=0.0, memory=0, commit="", reason="",
         )
     )  # fmt: skip
@@ -109,3 +109,14 @@ def test_an_empty_queue_has_no_reason(control: Control) -> None:
     control.broker.declare([QueueSpec(name=QUEUE)])
     declare(control, cpus=0)
     assert reason(control) == ""
+
+
+@pytest.mark.parametrize(("busy", "expected"), [(0, "no consumer"), (1, "all executors are busy")])
+def test_worker_in_a_long_call_is_not_reported_as_missing(
+    control: Control, busy: int, expected: str
+) -> None:
+    declare(control)
+    serve(control, busy)
+    control.broker.publish([stores.outgoing("a", QUEUE)])
+    look(control)
+    assert reason(control) == expected
