@@ -19,7 +19,7 @@ if __name__ == "__main__":
     agentd.WORKER = (
         sys.executable,
         "-S",
-        str(Path(__file__).with_name("stand_in.py")),
+        str(Path(__file__).with_name("fake_worker.py")),
         sys.argv[1],
     )
     agentd.main(sys.argv[2:])

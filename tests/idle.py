@@ -7,7 +7,7 @@ from contextlib import suppress
 import psutil
 
 from tests.cluster import Cluster, until
-from tests.stage import Stage
+from tests.network_driver import Stage
 
 IDLE = "idle, starts with the first message"
 PIDS = "import os\ndef pids(n): return [os.getppid(), os.getpid()]"

@@ -10,7 +10,7 @@ import psycopg2
 
 from flowctl import Flow, parallel
 from flowctl.state.db.account_payloads import PARTLY_VISIBLE
-from tests.stage import Stage
+from tests.network_driver import Stage
 
 MARKER = "4111-PRIVATE"
 PRIVATE = """

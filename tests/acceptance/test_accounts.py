@@ -34,11 +34,11 @@ from tests.account_commands import EVERYWHERE, IN_NETWORK, OWNER, READ
 from tests.cluster import Cluster, until
 from tests.command import Command
 from tests.inbox import outgoing
+from tests.network_driver import Stage, stage
 from tests.payload_markers import OF_CALLS, OUTPUTS, has_marker, plant_marker, readable_columns
 from tests.servers.ports import free_port
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
-from tests.stage import Stage, stage
 
 pytestmark = [
     pytest.mark.process, pytest.mark.rabbit, pytest.mark.postgres, pytest.mark.slow,
@@ -242,7 +242,7 @@ def last_change(control: Control, person: Person) -> list[int]:
 
 
 @pytest.mark.parametrize("role", [Role.VIEWER, Role.OPERATOR, Role.DEVELOPER, Role.ADMIN])
-def test_only_accounts_for_all_networks_change_what_belongs_to_none(
+def test_global_changes_require_an_account_for_all_networks(
     cluster: Cluster, people: dict[str, Person], tmp_path: Path, role: Role
 ) -> None:
     names = {"old": f"old-{role}", "new": f"all-{role}"}
@@ -281,7 +281,7 @@ def refused(act: Callable[[], Any]) -> bool:
 
 
 @pytest.mark.parametrize("command", ["call", "send"])
-def test_the_missing_right_to_send_is_named(people: dict[str, Person], command: str) -> None:
+def test_error_names_the_missing_send_permission(people: dict[str, Person], command: str) -> None:
     refused = people["viewer"](command, "price.echo", "1")
     assert refused.code == DENIED
     assert 'viewer lacks the right "send"' in refused.err
@@ -336,7 +336,7 @@ def test_further_routing_keys_do_not_leave_the_network(
         }
 
 
-def test_daemons_send_nothing_where_the_sender_may_not(
+def test_daemons_enforce_the_permissions_of_the_sender(
     cluster: Cluster, people: dict[str, Person]
 ) -> None:
     """Delayed messages are sent by the scheduler, which may send everywhere."""
@@ -486,7 +486,7 @@ def test_a_new_password_replaces_the_old_one(cluster: Cluster, tmp_path: Path) -
     assert person.ok("-n", "shop", "call", "price.echo", "2").out == "2\n"
 
 
-def test_half_an_account_is_never_left(
+def test_failed_creation_leaves_no_partial_account(
     cluster: Cluster, shared_rabbit: RabbitServer, shared_postgres: PostgresServer
 ) -> None:
     users = RabbitAccounts(shared_rabbit.url, shared_rabbit.manage())
@@ -514,7 +514,7 @@ def test_other_users_of_rabbitmq_are_not_changed(
     pika.BlockingConnection(pika.URLParameters(foreign)).close()
 
 
-def test_a_missing_preparation_is_named_before_anything_changes(
+def test_missing_prerequisite_is_reported_before_any_change(
     cluster: Cluster, shared_rabbit: RabbitServer
 ) -> None:
     closed = f"http://127.0.0.1:{free_port()}"

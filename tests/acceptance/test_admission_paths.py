@@ -19,7 +19,7 @@ from schedulerd.queues.outbox import sweep
 from tests.cluster import Cluster, until
 from tests.flows import message
 from tests.idle import until_idle, until_spare
-from tests.stage import Stage
+from tests.network_driver import Stage
 from tests.stores import finished
 
 pytestmark = pytest.mark.process

@@ -70,7 +70,7 @@ def test_sources_that_are_not_allowed_are_never_fetched(cluster: Cluster) -> Non
     assert len(list((cluster.settings.paths.cache / "git").glob("[!.]*"))) == 1
 
 
-def test_a_running_worker_takes_no_code_from_elsewhere(cluster: Cluster) -> None:
+def test_running_worker_rejects_code_from_disallowed_sources(cluster: Cluster) -> None:
     top = cluster.home.parent
     allowed = {"path": str(top / "allowed" / "shop"), "module": "work"}
     for other in (
@@ -88,7 +88,7 @@ def test_a_running_worker_takes_no_code_from_elsewhere(cluster: Cluster) -> None
         assert done.strip() == "6"
 
 
-def test_an_override_is_code_as_well(cluster: Cluster) -> None:
+def test_allowed_sources_also_apply_to_overrides(cluster: Cluster) -> None:
     top = cluster.home.parent
     apply(cluster, {"path": str(top / "allowed" / "shop"), "module": "work"}, "--wait")
     code = "def total(n): return 'override'\n"

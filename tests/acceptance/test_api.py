@@ -16,7 +16,7 @@ import requests
 from flowctl import Flow
 from tests.api import Api
 from tests.cluster import PATIENCE, Cluster, until
-from tests.stage import STEPS, Stage, stage
+from tests.network_driver import STEPS, Stage, stage
 
 pytestmark = pytest.mark.process
 
@@ -119,7 +119,7 @@ def test_errors_are_those_of_the_command_line(api: Api, web: str, cluster: Clust
         assert api(method, path, web).status_code == 405
 
 
-def test_a_request_does_not_wait_for_ever(api: Api, web: str, shop: Stage) -> None:
+def test_request_wait_time_is_bounded(api: Api, web: str, shop: Stage) -> None:
     late = api("POST", at("gated"), web, json=1, headers={"Prefer": "wait=1"})
     assert late.status_code == 504
     place = late.json()["remedy"].partition("GET ")[2]
@@ -160,7 +160,7 @@ def test_requests_with_one_key_run_once(api: Api, web: str, shop: Stage) -> None
     assert Counter(shop.executions())["4711"] == 1
 
 
-def test_a_token_gives_what_its_role_says(api: Api, cluster: Cluster) -> None:
+def test_token_grants_the_permissions_of_its_role(api: Api, cluster: Cluster) -> None:
     viewer = token(cluster, "ana", "--network", "shop")
     assert api("GET", "/v1/processors", viewer).json()["items"][0]["name"] == "price"
     refused = api("POST", at("echo"), viewer)
@@ -232,7 +232,7 @@ def test_events_continue_after_the_last_one(api: Api, web: str) -> None:
         assert first(answer)[1]["action"] == "prerun"
 
 
-def test_limits_are_told(cluster: Cluster, shop: Stage, web: str) -> None:
+def test_exceeded_limits_are_reported(cluster: Cluster, shop: Stage, web: str) -> None:
     small = Api(cluster, "--max-body", "0.1K", "--max-requests", "1", "--max-wait", "30s")
     try:
         large = small("POST", at("echo"), web, json="x" * 200)
@@ -252,7 +252,7 @@ def test_limits_are_told(cluster: Cluster, shop: Stage, web: str) -> None:
         small.stop()
 
 
-def test_sockets_come_and_go_while_requests_are_under_way(
+def test_sockets_can_be_added_and_removed_during_requests(
     api: Api, web: str, cluster: Cluster
 ) -> None:
     with stage(cluster, "moving") as net:
@@ -325,7 +325,7 @@ def test_a_refused_input_makes_no_call_and_keeps_its_key(
     assert shop.ready(f"price.{socket.partition('?')[0]}.dead") == 0
 
 
-def test_a_compressed_body(api: Api, web: str) -> None:
+def test_compressed_request_body(api: Api, web: str) -> None:
     def post(body: bytes, encoding: str = "gzip") -> requests.Response:
         return api("POST", at("echo"), web, data=body, headers={"Content-Encoding": encoding})
 
@@ -346,7 +346,7 @@ def test_deep_values_are_refused_or_can_be_read(api: Api, shop: Stage, web: str)
     shop.say("queue", "purge", "price.fail.dead", "-y")
 
 
-def test_a_timeout_has_the_address_of_the_result(api: Api, shop: Stage, web: str) -> None:
+def test_timeout_response_contains_the_result_url(api: Api, shop: Stage, web: str) -> None:
     late = api("POST", at("named?named"), web, json={"a": 2}, headers={"Prefer": "wait=1"})
     assert late.status_code == 504
     assert late.headers["Flowctl-Call"] == late.json()["call"]
@@ -355,7 +355,7 @@ def test_a_timeout_has_the_address_of_the_result(api: Api, shop: Stage, web: str
     shop.say("cancel", "--run", late.json()["call"])
 
 
-def test_the_client_warns_of_its_options_that_a_function_also_has(
+def test_client_warns_if_its_options_collide_with_function_parameters(
     cluster: Cluster, shop: Stage
 ) -> None:
     with Flow("shop", state=cluster.settings.state, broker=cluster.settings.broker) as flow:

@@ -11,7 +11,7 @@ import requests
 
 from tests.api import Api
 from tests.cluster import PATIENCE, Cluster, until
-from tests.stage import STEPS, Stage, stage
+from tests.network_driver import STEPS, Stage, stage
 
 pytestmark = pytest.mark.process
 

@@ -14,7 +14,7 @@ from tests.api import Api
 from tests.cluster import PATIENCE, Cluster
 from tests.command import ROOT
 from tests.environments import environment
-from tests.stage import stage
+from tests.network_driver import stage
 
 pytestmark = pytest.mark.process
 

@@ -54,7 +54,7 @@ def live(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Command]:
         assert processes_in(command.home) == []
 
 
-def test_what_a_removed_plug_leaves_is_listed_and_can_be_moved(live: Command) -> None:
+def test_messages_of_a_removed_plug_are_listed_and_can_be_moved(live: Command) -> None:
     live.ok("stop", "b")
     until(lambda: not live.ok("ls", "workers", "--processor", "b", "-o", "name").out, "b ends")
     live.ok("send", "a.rows", "7")
@@ -87,7 +87,7 @@ def test_dead_letters_count_when_their_socket_is_deleted(live: Command) -> None:
     live.ok("apply", "-", stdin=recipe())
 
 
-def test_a_full_queue_tells_which_were_accepted(live: Command) -> None:
+def test_send_to_a_full_queue_reports_the_accepted_messages(live: Command) -> None:
     live.ok("stop", "b")
     live.ok("apply", "-", stdin=recipe(limits=", queue: {max_length: 2}"))
     events = ("events", "queue/change.b.keep", "-o", "json")
@@ -114,7 +114,7 @@ def test_an_agent_that_was_stopped_serves_again_after_up(live: Command) -> None:
     assert live.ok("call", "a.rows", "3", "--timeout", "120s").out == "3\n"
 
 
-def test_what_is_scheduled_says_when_it_comes(live: Command) -> None:
+def test_scheduled_call_shows_its_due_time(live: Command) -> None:
     live.ok("update", "socket", "a.rows", "--cron", "0 0 1 1 *")
     before = time.gmtime().tm_year
     (row,) = live.ok("ls", "schedules", "-o", "json").json["items"]

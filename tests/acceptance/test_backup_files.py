@@ -41,7 +41,7 @@ def backup(fresh: Command, tmp_path: Path) -> Path:
     return file
 
 
-def test_a_backup_is_private_and_says_what_it_contains(fresh: Command, backup: Path) -> None:
+def test_backup_is_private_and_lists_its_contents(fresh: Command, backup: Path) -> None:
     assert backup.stat().st_mode & 0o777 == 0o600
     assert [path.name for path in backup.parent.glob("*.partial")] == []
     found = fresh.ok("restore", str(backup), "--dry-run", "-o", "json").json

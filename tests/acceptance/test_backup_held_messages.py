@@ -15,9 +15,9 @@ from flowctl.errors import TimedOut
 from flowctl.services.maintenance import backups, held_messages
 from tests.accounts import AccountCluster
 from tests.cluster import until
+from tests.network_driver import STEPS, Stage
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
-from tests.stage import STEPS, Stage
 
 pytestmark = [pytest.mark.process, pytest.mark.rabbit, pytest.mark.postgres]
 
@@ -75,13 +75,13 @@ def back_up(net: Stage, *steps: tuple[str, Callable[[], object]]) -> dict[str, i
     return backups.contents(io.BytesIO(file.getvalue()), "backup").messages
 
 
-def test_a_message_that_is_held_all_the_time(net: Stage) -> None:
+def test_backup_includes_a_message_held_throughout(net: Stage) -> None:
     assert back_up(net) == {QUEUE: 1}
     assert net.executions() == ["1"]
     assert net.control.store.traffic.outbox.unsent(net.control.clock.now(), 10) == []
 
 
-def test_a_message_that_is_held_only_while_the_queue_is_read(net: Stage) -> None:
+def test_backup_includes_a_message_held_only_while_the_queue_is_read(net: Stage) -> None:
     steps = [("asking", lambda: pause(net)), ("again", lambda: resume(net))]
     assert back_up(net, *steps, ("asking", lambda: pause(net))) == {QUEUE: 1}
 
@@ -99,7 +99,7 @@ def test_a_worker_that_does_not_answer_fails_the_backup(
         worker.resume()
 
 
-def test_a_message_whose_worker_dies_after_the_queue_was_read(net: Stage) -> None:
+def test_backup_includes_a_message_whose_worker_dies_after_the_queue_is_read(net: Stage) -> None:
     def kill() -> None:
         worker = psutil.Process(net.pid("slow"))
         worker.suspend()

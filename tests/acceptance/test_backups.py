@@ -17,9 +17,9 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
 from tests.cluster import Cluster, until
+from tests.network_driver import Stage
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
-from tests.stage import Stage
 
 pytestmark = [
     pytest.mark.process, pytest.mark.rabbit, pytest.mark.postgres, pytest.mark.slow,

@@ -70,7 +70,7 @@ def test_the_longest_names_work_from_end_to_end(cluster: Cluster) -> None:
     assert cluster.flowctl("result", second, "--wait").strip() == "11"
 
 
-def test_messages_that_were_looked_at_often_are_run(cluster: Cluster) -> None:
+def test_frequently_peeked_messages_still_run(cluster: Cluster) -> None:
     cluster.flowctl("stop", FIRST, "--wait")
     ids = [cluster.flowctl("send", ENTRY, str(number)).strip() for number in range(3)]
     with cluster.control() as control:
@@ -83,7 +83,7 @@ def test_messages_that_were_looked_at_often_are_run(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("cluster", ["servers"], indirect=True)
-def test_a_call_that_ends_its_worker_each_time_is_given_up(cluster: Cluster) -> None:
+def test_call_that_always_kills_its_worker_is_abandoned(cluster: Cluster) -> None:
     cluster.flowctl("stop", FIRST, "--wait")
     id_ = cluster.flowctl("send", ENTRY, '"kill"').strip()
     with cluster.control() as control:

@@ -21,7 +21,7 @@ from flowctl.model.states import CallStatus
 from flowctl.services.calls import replies
 from flowctl.system.backoff import Backoff
 from tests.cluster import PATIENCE, Cluster, until
-from tests.stage import STEPS, Stage, stage
+from tests.network_driver import STEPS, Stage, stage
 
 pytestmark = pytest.mark.process
 
@@ -167,7 +167,7 @@ def test_canvases_in_recipes(scene: Stage) -> None:
     assert "type: funnel" in scene.say("export")
 
 
-def test_a_failure_names_its_branch_and_can_be_mended(scene: Stage) -> None:
+def test_failure_names_its_branch_and_can_be_repaired(scene: Stage) -> None:
     with Flow("sums") as flow:
         handle = parallel(flow.a.inc, flow.b.inc | flow.a.brittle, flow.b.inc).send(1)
         with pytest.raises(
@@ -185,7 +185,7 @@ def test_a_failure_names_its_branch_and_can_be_mended(scene: Stage) -> None:
         assert flow.handle(handle.id).result(PATIENCE) == [2, 2, 2]
 
 
-def test_a_canvas_of_a_recipe_is_replayed_and_another_says_how(scene: Stage) -> None:
+def test_recipe_canvas_is_replayed_and_client_canvas_gets_a_hint(scene: Stage) -> None:
     with Flow("sums") as flow:
         (old,) = scene.send("wide.start", [1])
         assert scene.values([old]) == [2 + 7]
@@ -234,7 +234,7 @@ with Flow("sums") as flow:
 """
 
 
-def test_everybody_may_die(scene: Stage) -> None:
+def test_canvas_survives_killing_any_process(scene: Stage) -> None:
     """The client dies right after its send, then workers, agent and scheduler do."""
     found = subprocess.run(
         [sys.executable, "-c", CLIENT], capture_output=True, text=True, check=False

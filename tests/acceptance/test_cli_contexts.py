@@ -12,7 +12,7 @@ processors:
 """
 
 
-def test_contexts_are_named_chosen_and_removed(fresh: Command, tmp_path: Path) -> None:
+def test_contexts_can_be_added_selected_and_removed(fresh: Command, tmp_path: Path) -> None:
     config = fresh.home / "config.toml"
     fresh.home.mkdir()
     config.write_text("# mine\nnetwork = 'shop'\n")
@@ -49,7 +49,7 @@ def test_contexts_are_named_chosen_and_removed(fresh: Command, tmp_path: Path) -
     assert fresh.ok("context", "show", "-o", "json").json["name"] == "default"
 
 
-def test_read_only_and_production_are_held_in_the_shell(fresh: Command, tmp_path: Path) -> None:
+def test_cli_enforces_read_only_and_production_contexts(fresh: Command, tmp_path: Path) -> None:
     lab = str(tmp_path / "lab")
     fresh.ok("context", "add", "lab", "--home", lab)
     fresh.ok("--context", "lab", "apply", "-y", "-", stdin=RECIPE)

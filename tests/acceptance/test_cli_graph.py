@@ -31,7 +31,7 @@ plugs:
 """
 
 
-def test_the_picture_of_a_network(shop: Command) -> None:
+def test_graph_draws_a_network(shop: Command) -> None:
     assert shop.ok("graph", "shop").out == shop.ok("graph", "-n", "shop").out
     assert (
         shop.ok("graph").out
@@ -47,7 +47,7 @@ def test_the_picture_of_a_network(shop: Command) -> None:
     )
 
 
-def test_plain_characters(shop: Command) -> None:
+def test_graph_in_ascii(shop: Command) -> None:
     plain = shop.ok("graph", "shop", "-o", "ascii").out
     assert plain.isascii()
     assert "parse" in plain
@@ -57,17 +57,17 @@ def test_plain_characters(shop: Command) -> None:
     ("form", "begin"),
     [("dot", 'digraph "shop" {'), ("mermaid", "flowchart LR"), ("svg", "<svg ")],
 )
-def test_other_languages(shop: Command, form: str, begin: str) -> None:
+def test_graph_in_other_output_formats(shop: Command, form: str, begin: str) -> None:
     assert shop.ok("graph", "shop", "-o", form).out.startswith(begin)
 
 
-def test_colours_add_nothing_to_what_is_said(shop: Command) -> None:
+def test_colours_do_not_change_the_text(shop: Command) -> None:
     painted = shop.ok("graph", "shop", "--color", "always").out
     assert "\x1b[31m┄" in painted
     assert re.sub("\x1b\\[[0-9;]*m", "", painted) == shop.ok("graph", "shop").out
 
 
-def test_a_document(shop: Command) -> None:
+def test_graph_as_a_json_document(shop: Command) -> None:
     found = shop.ok("graph", "shop", "-o", "json", "--live").json
     assert (found["version"], found["kind"], found["name"]) == (1, "graph", "shop")
     assert [vertex["name"] for vertex in found["vertices"]] == ["alert", "parse", "store"]
@@ -75,18 +75,18 @@ def test_a_document(shop: Command) -> None:
     assert found == shop.ok("-o", "json", "graph", "shop", "--live").json
 
 
-def test_numbers_in_a_pipe_are_drawn_once(shop: Command) -> None:
+def test_piped_graph_with_metrics_is_drawn_once(shop: Command) -> None:
     assert "/s" in shop.ok("graph", "shop", "--live").out
 
 
-def test_a_narrow_picture_reads_downwards(shop: Command) -> None:
+def test_narrow_graph_is_laid_out_vertically(shop: Command) -> None:
     lines = shop.ok("graph", "shop", "--width", "20").out.splitlines()
     assert max(map(len, lines)) <= 20
     assert any("▼" in line for line in lines)
     assert "▼" not in shop.ok("graph", "shop", "--width", "20", "--orient", "lr").out
 
 
-def test_a_focus(shop: Command) -> None:
+def test_graph_with_a_focus(shop: Command) -> None:
     near = shop.ok("graph", "shop", "--focus", "store").out
     assert "parse" in near
     assert "alert" not in near
@@ -96,11 +96,11 @@ def test_a_focus(shop: Command) -> None:
 
 
 @pytest.mark.parametrize("words", [("-o", "yaml"), ("--orient", "up"), ("--width", "-3")])
-def test_words_that_mean_nothing_are_refused(shop: Command, words: tuple[str, str]) -> None:
+def test_invalid_arguments_are_rejected(shop: Command, words: tuple[str, str]) -> None:
     assert shop("graph", "shop", *words).code == 2
 
 
-def test_listing_does_not_pay_for_pictures(shop: Command) -> None:
+def test_listing_does_not_import_graph_modules(shop: Command) -> None:
     code = (
         "import sys\nfrom flowctl.cli.app import run\n"
         "try:\n    run(['ls', 'processors'])\n"
@@ -113,7 +113,7 @@ def test_listing_does_not_pay_for_pictures(shop: Command) -> None:
     assert done.stderr.strip() == "[]"
 
 
-def test_a_live_picture_leaves_the_terminal_as_it_was(shop: Command) -> None:
+def test_live_graph_restores_the_terminal(shop: Command) -> None:
     leader, follower = pty.openpty()
     process = subprocess.Popen(
         [sys.executable, "-m", "flowctl", "graph", "shop", "--live"],

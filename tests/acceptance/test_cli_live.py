@@ -113,7 +113,7 @@ def test_send_is_recorded_once_for_one_key(live: Command) -> None:
     assert len(calls) == 1
 
 
-def test_many_at_once_from_lines(live: Command) -> None:
+def test_many_calls_are_sent_from_input_lines(live: Command) -> None:
     lines = "".join(json.dumps(f"t{number}") + "\n" for number in range(50))
     ids = live.ok("send", "words.shout", "-", "--each", stdin=lines).out.split()
     assert len(set(ids)) == 50
@@ -138,7 +138,7 @@ def test_arguments_meet_in_a_join(live: Command) -> None:
     assert answer.out == "3\n", answer
 
 
-def test_pages_of_calls_tell_where_they_are(live: Command) -> None:
+def test_paged_calls_show_their_position(live: Command) -> None:
     for text in ("x", "y"):
         live.ok("call", "words.ask", json.dumps(text), "--timeout", "120s")
     answer = live.ok("ls", "calls", "-r", "1")
@@ -147,7 +147,7 @@ def test_pages_of_calls_tell_where_they_are(live: Command) -> None:
     assert "pages exist." in live.ok("ls", "calls", "-r", "1", "-p", "9999").err
 
 
-def test_what_functions_print_is_in_the_logs(live: Command) -> None:
+def test_function_output_is_in_the_logs(live: Command) -> None:
     live.ok("call", "words.shout", '"marker-in-the-log"', "--timeout", "120s")
     text = live.ok("logs", "words", "--grep", "marker-in-the-log").out
     assert "shouting marker-in-the-log" in text
@@ -166,14 +166,14 @@ def test_status_and_wait_and_scale(live: Command) -> None:
     live.ok("scale", "words=1", "--wait", "--timeout", "120s")
 
 
-def test_what_cannot_be_placed_says_so_and_times_out(live: Command) -> None:
+def test_unplaceable_processor_reports_the_reason_and_times_out(live: Command) -> None:
     answer = live("scale", "words=50", "--wait", "--timeout", "2s")
     assert answer.code == 124
     assert "error: after 2 s: words is " in answer.err
     live.ok("scale", "words=1", "--wait", "--timeout", "120s")
 
 
-def test_stop_keeps_what_arrives_and_start_serves_it(live: Command) -> None:
+def test_stop_keeps_incoming_messages_and_start_processes_them(live: Command) -> None:
     live.ok("stop", "words", "--wait", "--timeout", "120s")
     call_id = live.ok("send", "words.shout", '"later"').out.strip()
     assert live("call", "words.ask", "1", "--timeout", "1s").code == 124
@@ -181,7 +181,7 @@ def test_stop_keeps_what_arrives_and_start_serves_it(live: Command) -> None:
     assert live.ok("result", call_id, "--wait", "--timeout", "120s").out == '"LATER"\n'
 
 
-def test_events_tell_what_people_did(live: Command) -> None:
+def test_events_record_user_actions(live: Command) -> None:
     text = live.ok("events", "processor", "words", "--limit", "1000").out
     assert "status" in text
     line = live.begin("events", "-f", "-o", "jsonl")
@@ -192,7 +192,7 @@ def test_events_tell_what_people_did(live: Command) -> None:
     line.communicate(timeout=PATIENCE)
 
 
-def test_up_again_says_that_it_runs_and_starts_nothing(live: Command) -> None:
+def test_second_up_reports_running_daemons_and_starts_nothing(live: Command) -> None:
     record = local_daemons.record_file(load(live.environment).paths)
     before = record.read_bytes()
     assert "already up: a scheduler and 1 agent" in live.ok("up", "-d").err

@@ -46,7 +46,7 @@ processors:
         ("ls calls --since 99999999999d", 2, "exceeds 100 years"),
     ],
 )
-def test_a_mistake_is_said(shop: Command, line: str, code: int, said: str) -> None:
+def test_usage_errors_are_reported(shop: Command, line: str, code: int, said: str) -> None:
     answer = shop(*line.split())
     assert answer.code == code
     assert said in answer.err
@@ -54,19 +54,19 @@ def test_a_mistake_is_said(shop: Command, line: str, code: int, said: str) -> No
 
 
 @pytest.mark.parametrize("verb", ["show", "ls", "get"])
-def test_what_is_there_is_shown_beside_what_is_not(shop: Command, verb: str) -> None:
+def test_existing_objects_are_shown_despite_missing_ones(shop: Command, verb: str) -> None:
     answer = shop(verb, "processors", "nope", "a", "-o", "name")
     assert (answer.code, answer.out) == (3, "a\n")
     assert 'processor "nope" not found' in answer.err
 
 
-def test_a_switch_that_says_neither_yes_nor_no_is_no_no(shop: Command) -> None:
+def test_invalid_boolean_is_not_treated_as_false(shop: Command) -> None:
     answer = shop("stop", "a", FLOWCTL_READONLY="maybe")
     assert answer.code == 2
     assert 'FLOWCTL_READONLY: invalid boolean "maybe"' in answer.err
 
 
-def test_help_is_a_verb_as_well(shop: Command) -> None:
+def test_help_works_as_a_subcommand(shop: Command) -> None:
     assert shop.ok("help", "queue", "peek").out == shop.ok("queue", "peek", "--help").out
 
 
@@ -90,9 +90,7 @@ def test_help_is_a_verb_as_well(shop: Command) -> None:
         ("history abc", 2, "is not a number"),
     ],
 )
-def test_a_change_that_contradicts_itself_is_none(
-    shop: Command, line: str, code: int, said: str
-) -> None:
+def test_contradictory_change_is_rejected(shop: Command, line: str, code: int, said: str) -> None:
     before = shop.ok("export").out
     answer = shop(*line.split(), EDITOR="", VISUAL="")
     assert answer.code == code
@@ -100,56 +98,54 @@ def test_a_change_that_contradicts_itself_is_none(
     assert shop.ok("export").out == before
 
 
-def test_rules_that_cannot_be_read_are_a_bad_input(shop: Command) -> None:
+def test_unreadable_rules_are_invalid_input(shop: Command) -> None:
     answer = shop("alerts", "set", "-", stdin="[queue-deep\n")
     assert (answer.code, answer.out) == (10, "")
     assert "error: stdin:1: " in answer.err
 
 
-def test_no_name_means_no_object(shop: Command) -> None:
+def test_empty_name_matches_no_object(shop: Command) -> None:
     assert shop("agent", "stop", "").code == 4
     assert shop("agent", "rm", "", "-y").code == 4
 
 
-def test_a_line_that_is_no_json_is_named(shop: Command) -> None:
+def test_invalid_json_line_is_identified(shop: Command) -> None:
     answer = shop("send", "a.go", "-", "--each", stdin="1\n\nbad\n")
     assert (answer.code, answer.out) == (2, "")
     assert "line 3: the data is not JSON" in answer.err
 
 
-def test_a_recipe_that_is_exported_as_json_is_one(shop: Command) -> None:
+def test_recipe_exported_as_json_is_a_valid_recipe(shop: Command) -> None:
     text = shop.ok("export", "-o", "json").out
     assert "nothing to change" in shop.ok("plan", "-", stdin=text).out
 
 
-def test_a_word_that_is_no_text_is_told(shop: Command) -> None:
+def test_undecodable_argument_is_reported(shop: Command) -> None:
     odd = os.fsdecode(b'"\xff"')
     assert "the data is not JSON" in shop("send", "a.go", odd).err
     assert "the data is not UTF-8 text" in shop("send", "a.go", odd, "--text").err
     assert "internal error" not in shop("show", "processor", odd).err
 
 
-def test_a_purge_of_nothing_is_no_change(shop: Command) -> None:
+def test_purging_an_empty_queue_records_no_change(shop: Command) -> None:
     before = shop.ok("history", "-o", "name").out
     shop.ok("queue", "purge", "a.go", "-y")
     assert shop.ok("history", "-o", "name").out == before
 
 
-def test_what_a_question_is_about_is_talk(shop: Command) -> None:
+def test_confirmation_details_go_to_stderr(shop: Command) -> None:
     answer = shop("delete", "processor", "a")
     assert (answer.code, answer.out) == (2, "")
     assert "- processor a" in answer.err
 
 
-def test_help_says_what_an_option_takes_and_whole_sentences(shop: Command) -> None:
+def test_help_shows_option_values_and_complete_sentences(shop: Command) -> None:
     found = shop("queue", "--help", COLUMNS="60").out
     assert "..." not in found.partition("Commands:")[2]
     assert "--since TIME" in shop.ok("logs", "--help").out
 
 
-def test_code_that_somebody_typed_is_kept_where_it_is_refused(
-    shop: Command, tmp_path: Path
-) -> None:
+def test_rejected_code_from_the_editor_is_preserved(shop: Command, tmp_path: Path) -> None:
     task = Task(name="go", processor="a", module="a", source="def go(x): return x\n")
     with closing(open_store(load(shop.environment).state)) as store:
         store.flows.save_tasks("shop", "a", (task,))

@@ -22,18 +22,18 @@ processors:
     ],
     ids=" ".join,
 )  # fmt: skip
-def test_a_network_that_is_not_there_is_refused(shop: Command, line: list[str]) -> None:
+def test_unknown_network_is_rejected(shop: Command, line: list[str]) -> None:
     said = shop(*line, "-n", "shpo")
     assert said.code == 4
     assert 'network "shpo" not found (did you mean "shop"?)' in said.err
 
 
-def test_logs_and_errors_of_a_name_that_nothing_has_are_refused(shop: Command) -> None:
+def test_logs_and_errors_reject_an_unknown_name(shop: Command) -> None:
     for line in (["logs", "pasre"], ["errors", "pasre"]):
         said = shop(*line)
         assert (said.code, '"pasre" not found (did you mean "parse"?)' in said.err) == (4, True)
     assert "no matching lines" in shop.ok("logs", "parse.rows").err
 
 
-def test_the_form_of_a_graph_may_stand_before_the_verb(shop: Command) -> None:
+def test_graph_format_may_precede_the_command(shop: Command) -> None:
     assert shop.ok("-o", "svg", "graph", "shop").out == shop.ok("graph", "shop", "-o", "svg").out

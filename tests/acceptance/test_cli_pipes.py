@@ -29,7 +29,7 @@ def in_shell(shop: Command, line: str) -> Answer:
 
 
 @pytest.mark.parametrize("words", ["ls processors", "ls processors -o json", "--help", "export"])
-def test_a_full_disk_is_said_in_a_sentence(shop: Command, words: str) -> None:
+def test_full_disk_gives_a_one_line_error(shop: Command, words: str) -> None:
     answer = in_shell(shop, f"flowctl {words} >/dev/full")
     assert answer.code == 1
     assert "cannot write to stdout: No space left on device" in answer.err
@@ -37,7 +37,7 @@ def test_a_full_disk_is_said_in_a_sentence(shop: Command, words: str) -> None:
 
 
 @pytest.mark.parametrize("target", ["/dev/full", "&-"])
-def test_talk_that_nobody_can_hear_changes_no_exit_code(shop: Command, target: str) -> None:
+def test_unwritable_stderr_does_not_change_the_exit_code(shop: Command, target: str) -> None:
     assert in_shell(shop, f"flowctl stop a 2>{target}").code == 0
     assert in_shell(shop, f"flowctl show processor nope 2>{target}").code == 4
 

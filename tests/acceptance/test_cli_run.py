@@ -113,7 +113,7 @@ def test_a_bad_input_is_refused_before_anything_starts(fresh: Command, tmp_path:
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM], ids=["ctrl-c", "term"])
-def test_an_interrupt_leaves_nothing_behind(
+def test_interrupt_cleans_up_everything(
     fresh: Command, tmp_path: Path, number: signal.Signals
 ) -> None:
     running = fresh.begin("run", written(tmp_path, SLOW), "--debug")
@@ -127,7 +127,7 @@ def test_an_interrupt_leaves_nothing_behind(
     assert processes_in(home) == []
 
 
-def test_up_in_front_ends_with_ctrl_c(fresh: Command) -> None:
+def test_foreground_up_exits_on_ctrl_c(fresh: Command) -> None:
     running = fresh.begin("up", "--agents", "2", "--cpus", "1")
     assert running.stderr is not None
     said = running.stderr.readline()

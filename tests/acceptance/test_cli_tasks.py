@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.cluster import PATIENCE, Cluster, until
-from tests.stage import Stage, stage
+from tests.network_driver import Stage, stage
 from tests.warm_cli import flowctl
 
 pytestmark = pytest.mark.process
@@ -58,9 +58,7 @@ def shell(net: Stage, line: str) -> subprocess.CompletedProcess[str]:
     )  # fmt: skip
 
 
-def test_code_of_a_function_is_shown_changed_and_given_back(
-    cluster: Cluster, tmp_path: Path
-) -> None:
+def test_function_code_can_be_shown_overridden_and_reset(cluster: Cluster, tmp_path: Path) -> None:
     with stage(cluster, "code") as net:
         net.apply({"a": net.coded(CODE, "double", "add"), "b": net.coded(CODE, "shout")})
         until(

@@ -72,7 +72,7 @@ def command(tmp_path: Path) -> Iterator[Command]:
     made.close()
 
 
-def test_apply_shows_the_plan_and_asks(command: Command, tmp_path: Path) -> None:
+def test_apply_shows_the_plan_and_prompts(command: Command, tmp_path: Path) -> None:
     recipe = str(tmp_path / "recipe.yaml")
     refused = Terminal(command, "apply", recipe)
     assert "+ processor parse" in refused.until("Apply? [y/N] ")
@@ -87,7 +87,7 @@ def test_apply_shows_the_plan_and_asks(command: Command, tmp_path: Path) -> None
     assert command.ok("ls", "net", "-o", "name").out == "shop\n"
 
 
-def test_no_input_means_no_question(command: Command, tmp_path: Path) -> None:
+def test_no_input_disables_prompts(command: Command, tmp_path: Path) -> None:
     terminal = Terminal(command, "apply", str(tmp_path / "recipe.yaml"), "--no-input")
     terminal.until("applied")
     assert terminal.end() == 0
@@ -115,7 +115,7 @@ def test_statuses_are_coloured_on_a_terminal(command: Command) -> None:
     assert terminal.end() == 0
 
 
-def test_a_watch_in_a_pipe_tells_changes_as_lines(command: Command) -> None:
+def test_piped_watch_prints_changes_as_lines(command: Command) -> None:
     command.ok("apply", "-", stdin=RECIPE)
     watching = command.begin("ls", "processors", "-w")
     assert watching.stdout is not None
@@ -130,7 +130,7 @@ def test_a_watch_in_a_pipe_tells_changes_as_lines(command: Command) -> None:
     assert watching.returncode == 130
 
 
-def test_the_cockpit_takes_the_screen_at_once_and_gives_it_back_at_a_complaint(
+def test_cockpit_takes_over_the_screen_at_once_and_restores_it_on_error(
     command: Command, tmp_path: Path
 ) -> None:
     (tmp_path / "home").mkdir(exist_ok=True)
@@ -142,7 +142,7 @@ def test_the_cockpit_takes_the_screen_at_once_and_gives_it_back_at_a_complaint(
     assert taken < shown < given < text.index("unknown keymap preset")
 
 
-def test_a_cockpit_that_is_told_to_end_gives_the_terminal_back(command: Command) -> None:
+def test_terminated_cockpit_restores_the_terminal(command: Command) -> None:
     opened = Terminal(command, "ui")
     opened.until("pulse")
     opened.process.send_signal(signal.SIGTERM)

@@ -102,7 +102,7 @@ def shop(cluster: Cluster) -> Iterator[Flow]:
             yield flow
 
 
-def test_a_socket_is_a_function(shop: Flow) -> None:
+def test_socket_is_callable_like_a_function(shop: Flow) -> None:
     assert shop.price.total([1, 2, 3], timeout=PATIENCE) == 6
     assert shop["price.total"]([1, 2], timeout=PATIENCE) == 3
     assert shop.price.total([shop.price.total([1, 2]), 3]) == 6
@@ -122,7 +122,7 @@ def test_the_steps_of_a_call_add_up_to_its_time(shop: Flow, cluster: Cluster) ->
     assert " ms  commit\n" in failed.stderr
 
 
-def test_named_values_are_one_call_and_meet_no_others(shop: Flow) -> None:
+def test_keyword_arguments_form_one_call_and_are_not_joined_with_others(shop: Flow) -> None:
     shop.store.add.send(left="of somebody else")
     assert shop.store.add(scale=3, left=1, right=2, timeout=PATIENCE) == [1, 2, 3]
     assert shop.store.add(right=2, left=1, timeout=PATIENCE) == [1, 2]
@@ -148,12 +148,12 @@ def test_named_values_are_one_call_and_meet_no_others(shop: Flow) -> None:
     ],
     ids=repr,
 )
-def test_values_come_back_as_they_were_sent(shop: Flow, value: object) -> None:
+def test_values_round_trip_unchanged(shop: Flow, value: object) -> None:
     back = shop.price.echo(value, timeout=PATIENCE)
     assert (back, repr(back)) == (value, repr(value))
 
 
-def test_a_failure_brings_its_traceback(shop: Flow) -> None:
+def test_failure_includes_its_traceback(shop: Flow) -> None:
     with pytest.raises(CallFailed, match="LookupError: no price for tea") as caught:
         shop.price.boom("tea", timeout=PATIENCE)
     assert caught.value.kind == "LookupError"
@@ -161,7 +161,7 @@ def test_a_failure_brings_its_traceback(shop: Flow) -> None:
     assert "client_shop.py" in caught.value.traceback
 
 
-def test_many_are_on_their_way_at_once_and_come_in_order(shop: Flow) -> None:
+def test_concurrent_calls_return_results_in_order(shop: Flow) -> None:
     results = shop.price.echo.map(range(1500), timeout=PATIENCE)
     assert list(results) == list(range(1500))
     mixed = [
@@ -194,7 +194,7 @@ def test_a_handle_is_fetched_by_another_process(shop: Flow, cluster: Cluster) ->
     assert shop.handle(run.calls[1].id).result(timeout=PATIENCE) == ["saved", 9]
 
 
-def test_what_takes_too_long_goes_on_until_it_is_cancelled(shop: Flow) -> None:
+def test_timed_out_call_continues_until_cancelled(shop: Flow) -> None:
     handle = shop.price.never.send(1)
     with pytest.raises(TimedOut, match=r"price\.never: no result after 0\.2 s"):
         handle.result(timeout=0.2)
@@ -205,7 +205,7 @@ def test_what_takes_too_long_goes_on_until_it_is_cancelled(shop: Flow) -> None:
     assert caught.value.kind == "cancelled"
 
 
-def test_an_event_loop_waits_for_hundreds(shop: Flow) -> None:
+def test_event_loop_awaits_hundreds_of_calls(shop: Flow) -> None:
     async def work() -> tuple[list[int], list[int]]:
         calls = [shop.price.total.acall([n, 1], timeout=PATIENCE) for n in range(200)]
         mapped = [each async for each in shop.price.echo.amap(range(20), timeout=PATIENCE)]

@@ -37,7 +37,7 @@ def recipe(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return file
 
 
-def test_what_fails_is_told_with_its_traceback(recipe: Path) -> None:
+def test_failure_is_reported_with_its_traceback(recipe: Path) -> None:
     found = Flow.run_local(recipe, {"sums.share": [3, 0, 4]}, timeout=120)
     assert found.results == {"sums.show": [4.0, 3.0]}
     assert [call.socket for call in found.failures] == ["sums.share"]
@@ -47,13 +47,13 @@ def test_what_fails_is_told_with_its_traceback(recipe: Path) -> None:
     assert "--pdb" in caught.value.remedy
 
 
-def test_any_thread_may_run_one(recipe: Path) -> None:
+def test_local_run_works_in_any_thread(recipe: Path) -> None:
     with ThreadPoolExecutor(2) as pool:
         made = [pool.submit(Flow.run_local, recipe, {"sums.share": [n]}) for n in (1, 2)]
         assert [each.result().results["sums.show"] for each in made] == [[12.0], [6.0]]
 
 
-def test_what_cannot_be_run_is_told(recipe: Path, tmp_path: Path) -> None:
+def test_unrunnable_flow_is_reported(recipe: Path, tmp_path: Path) -> None:
     with pytest.raises(NotFound):
         Flow.run_local(recipe, {"sums.none": [1]})
     with pytest.raises(InvalidInput, match="cannot be sent"):

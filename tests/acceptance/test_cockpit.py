@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.cluster import Cluster, until
-from tests.stage import Stage, stage
+from tests.network_driver import Stage, stage
 from tests.terminal import Tmux
 
 pytestmark = [
@@ -50,7 +50,7 @@ def terminal(cluster: Cluster, tmp_path: Path) -> Iterator[Tmux]:
         made.close()
 
 
-def test_a_flow_is_watched_scaled_broken_purged_and_mended(net: Stage, terminal: Tmux) -> None:
+def test_flow_is_watched_scaled_broken_purged_and_repaired(net: Stage, terminal: Tmux) -> None:
     terminal.until("0 networks", "connected")
     recipe = net.write(
         {"first": net.coded(CODE, "take"), "second": net.coded(CODE, "keep")},

@@ -50,7 +50,7 @@ def _fill(control: Control) -> None:
     control.broker.publish([stores.outgoing(f"m{n}", QUEUE, origin="") for n in range(3)])
 
 
-def test_servers_go_and_come_back_under_an_open_cockpit(
+def test_open_cockpit_survives_server_outages(
     settings: Settings, postgres_server: PostgresServer, rabbit_server: RabbitServer
 ) -> None:
     async def apart(act: object) -> None:

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 import pytest
 
 from tests.cluster import Cluster, until
-from tests.stage import stage
+from tests.network_driver import stage
 
 SEQUENCES = ("\x1b]2;", "\x1b[2J", "\x9b", "\x07")
 """The title, clear, report the state, ring."""

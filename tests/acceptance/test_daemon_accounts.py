@@ -14,9 +14,9 @@ from flowctl.services.calls.run_progress import RunProgress
 from tests.api import Api
 from tests.cluster import Cluster, until
 from tests.idle import PIDS, until_idle, until_spare
+from tests.network_driver import Stage, stage
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
-from tests.stage import Stage, stage
 
 pytestmark = [pytest.mark.process, pytest.mark.rabbit, pytest.mark.postgres]
 

@@ -15,7 +15,7 @@ import pytest
 from flowctl.model.states import CallStatus, ProcessorStatus
 from flowctl.services.calls import schedules
 from tests.cluster import Cluster, has_ended, until
-from tests.stage import STEPS, Stage, stage
+from tests.network_driver import STEPS, Stage, stage
 
 pytestmark = pytest.mark.process
 
@@ -44,7 +44,7 @@ def kill(pid: int) -> None:
     until(lambda: has_ended(process), "it dies")
 
 
-def test_a_worker_killed_in_a_call_gives_its_result_once(cluster: Cluster) -> None:
+def test_worker_killed_during_a_call_produces_one_result(cluster: Cluster) -> None:
     with stage(cluster, "wkill") as net:
         net.apply({"a": net.coded(STEPS, "gated")})
         ids = net.send("a.gated", [7])
@@ -73,7 +73,7 @@ def test_an_executor_killed_in_a_call_makes_a_second_attempt(cluster: Cluster) -
         assert net.pid("a") == worker
 
 
-def test_agentd_killed_finds_its_workers_again(cluster: Cluster) -> None:
+def test_killed_agentd_adopts_its_workers_after_restart(cluster: Cluster) -> None:
     with stage(cluster, "akill") as net:
         net.apply({"a": net.coded(STEPS, "gated"), "b": net.coded(STEPS, "step")})
         before = net.pids("a") | net.pids("b")
@@ -94,7 +94,7 @@ def _agent_pid(net: Stage) -> int:
     return net.control.store.fleet.agents()[0].pid
 
 
-def test_a_killed_leader_is_followed_by_another(cluster: Cluster) -> None:
+def test_killed_leader_is_replaced(cluster: Cluster) -> None:
     with stage(cluster, "skill") as net:
         net.apply({"a": net.coded(STEPS, "step")})
         scheduling = net.control.store.scheduling
@@ -110,7 +110,7 @@ def test_a_killed_leader_is_followed_by_another(cluster: Cluster) -> None:
         assert net.values(net.send("a.step", [1])) == [1]
 
 
-def test_a_schedule_fires_each_due_time_once_whoever_leads(cluster: Cluster) -> None:
+def test_schedule_fires_each_due_time_once_across_leader_changes(cluster: Cluster) -> None:
     with stage(cluster, "ticks") as net:
         beat = net.coded(STEPS + TICKS, "tick")
         beat["sockets"] = {"tick": {"task": "tick", "every": "1s", "catchup": "all"}}
@@ -208,7 +208,7 @@ def test_stop_start_pause_resume_restart_lose_nothing(cluster: Cluster) -> None:
         assert net.pids("b") == other
 
 
-def test_scaling_with_messages_waiting_disturbs_nobody(cluster: Cluster) -> None:
+def test_scaling_with_queued_messages_disrupts_no_calls(cluster: Cluster) -> None:
     with stage(cluster, "scaled") as net:
         net.apply({"a": net.coded(STEPS, "step"), "b": net.coded(STEPS, "step")})
         other, worker = net.pids("b"), net.pid("a")
@@ -228,7 +228,7 @@ def test_scaling_with_messages_waiting_disturbs_nobody(cluster: Cluster) -> None
         assert net.pids("b") == other
 
 
-def test_a_long_call_is_claimed_and_comes_again_when_its_worker_dies(cluster: Cluster) -> None:
+def test_long_call_is_claimed_and_redelivered_when_its_worker_dies(cluster: Cluster) -> None:
     with stage(cluster, "claims") as net:
         net.apply({"a": net.coded(STEPS, "gated")})
         ids = net.send("a.gated", [5])
@@ -247,7 +247,7 @@ def test_a_long_call_is_claimed_and_comes_again_when_its_worker_dies(cluster: Cl
         assert len(net.executions()) == 2
 
 
-def test_what_waits_behind_a_call_that_does_not_end_is_given_to_others(cluster: Cluster) -> None:
+def test_messages_prefetched_behind_a_stuck_call_go_to_other_workers(cluster: Cluster) -> None:
     with stage(cluster, "stuck") as net:
         net.apply({"a": net.coded(STEPS, "gated", "step")})
         ids = net.send("a.gated", [-1])

@@ -9,7 +9,7 @@ import pytest
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from tests.cluster import Cluster, until
-from tests.stage import STEPS, Stage, stage
+from tests.network_driver import STEPS, Stage, stage
 
 pytestmark = pytest.mark.process
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.cluster import PATIENCE, Cluster, until
-from tests.stage import Stage, stage
+from tests.network_driver import Stage, stage
 
 pytestmark = pytest.mark.process
 
@@ -53,7 +53,7 @@ def versions(net: Stage) -> set[str]:
     return set(found.values())
 
 
-def test_apply_brings_edited_files_into_service(net: Stage, tmp_path: Path) -> None:
+def test_apply_deploys_edited_files(net: Stage, tmp_path: Path) -> None:
     recipe = str(net.cluster.home / "edited.yaml")
     assert "nothing to change" in net.say("plan", recipe)
     write(tmp_path, "'second'")
@@ -79,7 +79,7 @@ def test_an_executor_that_starts_later_replaces_those_with_earlier_files(
     assert "job.py changed: replacing all executors" in net.say("logs", "p")
 
 
-def test_files_that_cannot_be_loaded_replace_nobody(net: Stage, tmp_path: Path) -> None:
+def test_unloadable_files_replace_no_executors(net: Stage, tmp_path: Path) -> None:
     before = set(net.executors("p"))
     write(tmp_path, "'half a line")
     os.kill(min(before), signal.SIGKILL)

@@ -11,7 +11,7 @@ import pytest
 
 from flowctl.model.states import CallStatus
 from tests.cluster import Cluster, until
-from tests.stage import STEPS, Stage, stage
+from tests.network_driver import STEPS, Stage, stage
 
 pytestmark = pytest.mark.process
 
@@ -106,7 +106,7 @@ def test_each_user_gets_its_own_results(networks: tuple[Stage, Stage, Stage]) ->
         assert socket in trace
 
 
-def test_a_call_returns_what_leaves_the_network(networks: tuple[Stage, Stage, Stage]) -> None:
+def test_call_returns_the_network_output(networks: tuple[Stage, Stage, Stage]) -> None:
     _, shop, _ = networks
     assert shop.say("call", "pay.take", "7").strip() == "35"
     done = shop.cluster.invoke("-n", "shop", "call", "pay.take", "10")
@@ -114,7 +114,7 @@ def test_a_call_returns_what_leaves_the_network(networks: tuple[Stage, Stage, St
     assert "ValueError" in done.stderr
 
 
-def test_it_is_one_processor_for_users(networks: tuple[Stage, Stage, Stage]) -> None:
+def test_embedded_network_appears_as_one_processor(networks: tuple[Stage, Stage, Stage]) -> None:
     _, shop, _ = networks
     graph = shop.say("graph", "shop")
     assert "pay" in graph

@@ -13,7 +13,7 @@ import pytest
 
 from flowctl.model.states import CallStatus
 from tests.cluster import Cluster, until
-from tests.stage import STEPS, stage
+from tests.network_driver import STEPS, stage
 from tests.wheels import wheel
 
 pytestmark = pytest.mark.process
@@ -76,7 +76,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         made.stop()
 
 
-def test_two_plugs_meet_in_a_zip(cluster: Cluster) -> None:
+def test_zip_joins_two_plugs(cluster: Cluster) -> None:
     with stage(cluster, "joins") as net:
         net.apply(
             {"a": net.coded(JOINS, "left", "right", "pair")},
@@ -97,7 +97,7 @@ def test_two_plugs_meet_in_a_zip(cluster: Cluster) -> None:
         assert net.say("call", "a.pair", "--arg", "a=7", "--arg", "b=8") == "[7,8,5]\n"
 
 
-def test_gathers_nest_and_do_without_what_failed(cluster: Cluster) -> None:
+def test_gathers_nest_and_omit_failed_values(cluster: Cluster) -> None:
     with stage(cluster, "nested") as net:
         names = ("groups", "items", "work", "group", "total")
         net.apply(
@@ -121,7 +121,7 @@ def test_gathers_nest_and_do_without_what_failed(cluster: Cluster) -> None:
         assert failed.id[:12] in tree
 
 
-def test_a_call_is_tried_again_later_and_given_up_into_the_dead_letters(cluster: Cluster) -> None:
+def test_call_is_retried_with_delay_and_then_dead_lettered(cluster: Cluster) -> None:
     with stage(cluster, "tries") as net:
         retry = {"max": 2, "backoff": "100ms"}
         names = ("flaky", "hopeless", "handled", "keep")
@@ -150,7 +150,7 @@ def test_a_call_is_tried_again_later_and_given_up_into_the_dead_letters(cluster:
         assert net.ready("a.handled.dead") == 0
 
 
-def test_a_rate_is_kept_over_all_executors(cluster: Cluster) -> None:
+def test_rate_limit_applies_across_all_executors(cluster: Cluster) -> None:
     with stage(cluster, "rates") as net:
         net.apply({"a": net.coded(STEPS, "step", rate="10/s", cpus=3)})
         sent_at = datetime.now(UTC)
@@ -160,7 +160,7 @@ def test_a_rate_is_kept_over_all_executors(cluster: Cluster) -> None:
         assert (last - sent_at).total_seconds() > 2.7
 
 
-def test_cpus_follow_the_load_from_none_and_back(cluster: Cluster) -> None:
+def test_concurrency_scales_from_zero_with_the_load_and_back(cluster: Cluster) -> None:
     with stage(cluster, "load") as net:
         scale = {"min": 0, "max": 3, "queue": 5, "cooldown": "2s"}
         net.apply({"a": net.coded(STEPS, "gated", scale=scale, cpus=0)})
@@ -255,7 +255,7 @@ def test_shell_pipes_carry_values(cluster: Cluster) -> None:
         assert len(net.calls("a.up")) == 2
 
 
-def test_what_is_sent_in_thousands_comes_out_once(cluster: Cluster) -> None:
+def test_thousands_of_messages_are_each_processed_once(cluster: Cluster) -> None:
     with stage(cluster, "many") as net:
         net.apply(
             {

@@ -49,7 +49,7 @@ def shell(cluster: Cluster, line: str, expected: str) -> None:
     assert (line, done.stdout, done.returncode) == (line, said, status), done.stderr
 
 
-def test_the_page_is_true(cluster: Cluster) -> None:
+def test_documented_examples_run(cluster: Cluster) -> None:
     page = patient(PAGE.read_text())
     names: dict[str, object] = {"__name__": "page"}
     parser, runner = doctest.DocTestParser(), doctest.DocTestRunner(verbose=False)

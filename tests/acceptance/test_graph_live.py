@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from tests.cluster import Cluster, until
-from tests.stage import stage
+from tests.network_driver import stage
 
 pytestmark = pytest.mark.process
 

@@ -172,7 +172,7 @@ def test_both_servers_require_a_client_certificate_and_are_verified(
         until(partial(is_refused, url, reason), f"refused with: {reason}")
 
 
-def test_nothing_changes_in_a_rehearsal_or_if_a_host_would_be_locked_out(site: Site) -> None:
+def test_nothing_changes_in_a_dry_run_or_if_a_host_would_be_locked_out(site: Site) -> None:
     before, (first, second) = site.files(), map(site.hosts.address, NAMES)
     rehearsed = site.passwd("--dry-run")
     assert (rehearsed.returncode, outcomes(rehearsed)) == (0, {"h1": "ready", "h2": "ready"})

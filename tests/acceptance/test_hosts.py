@@ -93,7 +93,7 @@ def upgrade(cluster: Cluster, checkout: Path, host: str) -> subprocess.Completed
 
 
 @pytest.mark.slow
-def test_a_host_is_installed_serves_is_renewed_and_left_clean(
+def test_host_is_installed_serves_is_upgraded_and_uninstalled_cleanly(
     server: SshServer, cluster: Cluster, tmp_path: Path
 ) -> None:
     place = tmp_path / "there"

@@ -18,7 +18,7 @@ import pytest
 from flowctl.model.states import DeploymentStatus, ProcessorStatus, WorkerStatus
 from tests.cluster import Cluster, has_ended, until
 from tests.idle import IDLE, PIDS, until_idle, until_spare
-from tests.stage import STEPS, stage
+from tests.network_driver import STEPS, stage
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
@@ -46,7 +46,7 @@ def cluster(
         made.stop()
 
 
-def test_an_idle_processor_serves_the_next_call_and_its_status_is_true(cluster: Cluster) -> None:
+def test_idle_processor_serves_the_next_call_and_reports_correct_status(cluster: Cluster) -> None:
     with stage(cluster, "rare") as net:
         net.apply({"a": net.coded(STEPS, "step", idle_after="1s", concurrency=2)})
         until_idle(net)

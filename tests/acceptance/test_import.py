@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.cluster import Cluster
-from tests.stage import Stage
+from tests.network_driver import Stage
 
 pytestmark = pytest.mark.process
 
@@ -202,7 +202,7 @@ def test_values_for_single_plugs_errors_and_a_schedule(cluster: Cluster, reposit
         assert (box.plug, net.value(box.id)) == ("box", 7)
 
 
-def test_sections_without_a_meaning(cluster: Cluster, repository: Path) -> None:
+def test_unsupported_sections(cluster: Cluster, repository: Path) -> None:
     file = recipe(cluster, repository, ODD)
     assert locally(cluster, file, 'a.deliver={"number": 5}') == {"a.deliver": [5]}
     apply(cluster, file)

@@ -9,7 +9,7 @@ import pytest
 from flowctl.model.calls.calls import Call
 from flowctl.model.states import CallStatus
 from tests.cluster import PATIENCE, Cluster, until
-from tests.stage import STEPS, Stage, stage
+from tests.network_driver import STEPS, Stage, stage
 
 pytestmark = pytest.mark.process
 
@@ -97,7 +97,7 @@ def test_each_message_runs_once_in_the_other_network(shop: Stage, billing: Stage
     assert "billing/" in shop.say("graph", "shop")
 
 
-def test_failures_and_full_queues_cross_the_border(shop: Stage, billing: Stage) -> None:
+def test_failures_and_full_queues_propagate_across_networks(shop: Stage, billing: Stage) -> None:
     shop.send("till.brittle", [7])
     plug = "till.brittle-error-billing.log.step"
 
@@ -124,7 +124,7 @@ def test_failures_and_full_queues_cross_the_border(shop: Stage, billing: Stage) 
     assert len(shop.values(sent)) == 60
 
 
-def test_the_other_network_must_exist_and_stay(
+def test_linked_network_must_exist_and_cannot_be_deleted(
     cluster: Cluster, shop: Stage, billing: Stage
 ) -> None:
     done = cluster.invoke("delete", "network", "billing", "-y", "--force")

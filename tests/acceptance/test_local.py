@@ -251,7 +251,7 @@ def both(cluster: Cluster, recipe: recipes.Recipe, given: list[SocketInputs]) ->
 
 
 @pytest.mark.parametrize("name", FLOWS)
-def test_both_ways_give_the_same(cluster: Cluster, name: str) -> None:
+def test_local_and_cluster_runs_give_the_same_results(cluster: Cluster, name: str) -> None:
     processors, plugs, inputs = FLOWS[name]
     values = {"version": 1, "network": name, "processors": processors, "plugs": plugs}
     given = [run_recipe.read_feed(text, stdin=bytes) for text in inputs]
@@ -269,7 +269,9 @@ def shipped(folder: Path, name: str) -> Path:
 
 
 @pytest.mark.parametrize("name", ["hello", "codestats", "weblog", "etl", "mapreduce", "canvas"])
-def test_shipped_recipes_give_the_same(cluster: Cluster, tmp_path: Path, name: str) -> None:
+def test_shipped_recipes_give_the_same_results_locally(
+    cluster: Cluster, tmp_path: Path, name: str
+) -> None:
     code = json.dumps(str(RECIPES.parent / "agentd" / "worker"))
     folder = shipped(tmp_path, name)
     inputs = {
@@ -304,7 +306,7 @@ def write(folder: Path, processors: dict[str, Any], plugs: list[Any] | None = No
     return str(file)
 
 
-def test_delays_pass_at_once_and_the_end_is_told(tmp_path: Path, flowctl: Command) -> None:
+def test_delays_are_skipped_and_completion_is_reported(tmp_path: Path, flowctl: Command) -> None:
     file = write(
         tmp_path, {"e": coded(ERRORS, "flaky", retry={"max": 4, "backoff": "1h", "cap": "9h"})}
     )
@@ -323,7 +325,7 @@ def test_prints_stay_out_of_the_results(tmp_path: Path, flowctl: Command) -> Non
     assert "shouted" in done.err
 
 
-def test_installers_of_all_packages_see_the_variables_meant_for_them(
+def test_package_installers_receive_their_environment_variables(
     tmp_path: Path, flowctl: Command
 ) -> None:
     packages = {"a": "tinyone", "b": "tinytwo"}
@@ -340,7 +342,7 @@ def test_installers_of_all_packages_see_the_variables_meant_for_them(
     assert (done.code, done.out) == (0, "42\n"), done
 
 
-def test_modules_of_one_name_are_as_many_as_there_are_folders(
+def test_same_named_modules_in_different_folders_are_separate(
     tmp_path: Path, flowctl: Command
 ) -> None:
     for name in ("one", "two"):
@@ -369,14 +371,14 @@ def test_modules_of_one_name_are_as_many_as_there_are_folders(
         (["--local", "-i", "a.nothing=1"], 4, "not found"),
     ],
 )
-def test_what_cannot_be_is_refused(
+def test_invalid_local_runs_are_rejected(
     tmp_path: Path, flowctl: Command, words: list[str], code: int, said: str
 ) -> None:
     done = flowctl("run", write(tmp_path, {"a": coded("def f(x): return x\n", "f")}), *words)
     assert (done.code, said in done.err) == (code, True), done
 
 
-def test_code_that_cannot_be_loaded_is_told(tmp_path: Path, flowctl: Command) -> None:
+def test_unloadable_code_is_reported(tmp_path: Path, flowctl: Command) -> None:
     done = flowctl(
         "run",
         "--local",

@@ -27,7 +27,7 @@ def sleep(count):
 """
 
 
-def test_code_in_images_and_on_the_host_take_turns(engine: Podman, tmp_path: Path) -> None:
+def test_container_and_host_code_alternate_in_one_flow(engine: Podman, tmp_path: Path) -> None:
     flowctl = Command(tmp_path / "home")
     flowctl.environment |= engine.environ
     names = ("price", "crash", "sleep")

@@ -15,7 +15,7 @@ from flowctl.model.ids import derived_id
 from schedulerd.monitoring import otlp
 from tests.api import Api
 from tests.cluster import Cluster, until
-from tests.stage import STEPS, Stage, stage
+from tests.network_driver import STEPS, Stage, stage
 
 pytestmark = pytest.mark.process
 

@@ -16,8 +16,8 @@ from flowctl.model.calls.commits import Claim
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.ids import CallId
 from tests.cluster import Cluster, Daemon, until
+from tests.network_driver import STEPS, Stage, stage
 from tests.previous_release import SCHEMA, PreviousRelease
-from tests.stage import STEPS, Stage, stage
 from tests.stores import NOON
 
 pytestmark = [

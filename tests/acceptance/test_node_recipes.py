@@ -16,7 +16,7 @@ import pytest
 
 from flowctl.model.states import CallStatus
 from tests.cluster import PATIENCE, Cluster, until
-from tests.stage import Stage, stage
+from tests.network_driver import Stage, stage
 
 pytestmark = pytest.mark.process
 

@@ -15,7 +15,7 @@ from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId, new_id
 from flowctl.model.states import CallStatus
 from tests.cluster import Cluster, until
-from tests.stage import Stage, stage
+from tests.network_driver import Stage, stage
 
 pytestmark = pytest.mark.process
 
@@ -87,7 +87,7 @@ def results(net: Stage, socket: str, count: int) -> list[Any]:
     return [net.value(call.id) for call in net.settled(socket, count)]
 
 
-def test_a_router_sends_its_input_where_functions_say_and_its_result_where_it_said(
+def test_router_sends_input_and_result_along_the_selected_routes(
     cluster: Cluster,
 ) -> None:
     with stage(cluster, "router") as net:
@@ -127,7 +127,7 @@ def test_a_router_sends_its_input_where_functions_say_and_its_result_where_it_sa
         assert {"p": 1} in results(net, "t.keep2", 4)
 
 
-def test_a_gate_passes_rejects_and_is_closed_by_a_person(cluster: Cluster) -> None:
+def test_gate_passes_rejects_and_can_be_closed_manually(cluster: Cluster) -> None:
     with stage(cluster, "gates") as net:
         net.apply(
             {
@@ -171,7 +171,7 @@ def test_a_gate_passes_rejects_and_is_closed_by_a_person(cluster: Cluster) -> No
         assert net.cluster.invoke("-n", net.name, "gate", "close", "t").returncode != 0
 
 
-def test_a_gate_that_is_a_step_holds_its_canvas_up_or_ends_it(cluster: Cluster) -> None:
+def test_gate_step_blocks_or_ends_its_canvas(cluster: Cluster) -> None:
     with stage(cluster, "steps") as net:
         gate = {"type": "gate", "source": {"code": CODE}, "sockets": {"in": "test"}}
         net.apply({"g": gate, "t": net.coded(CODE, "keep")}, [])
@@ -221,7 +221,7 @@ def test_data_sends_objects_of_a_module_and_of_the_recipe(cluster: Cluster) -> N
         assert results(net, "t.keep2", 1) == [table]
 
 
-def test_a_schema_lets_through_what_fits(cluster: Cluster) -> None:
+def test_schema_passes_valid_values(cluster: Cluster) -> None:
     row = {"type": "object", "required": ["price"], "properties": {"price": {"minimum": 0}}}
     with stage(cluster, "schema") as net:
         net.apply(
@@ -268,7 +268,7 @@ def test_a_socket_that_waits_for_all_gets_the_values_in_order(cluster: Cluster) 
         assert net.say("call", "t.all_of", "[7, 8]") == "[7,8]\n"
 
 
-def test_a_loop_without_end_ends(cluster: Cluster) -> None:
+def test_infinite_loop_is_terminated(cluster: Cluster) -> None:
     with stage(cluster, "loop") as net:
         net.apply(
             {"t": net.coded(CODE, "keep", "keep2")},
@@ -307,7 +307,7 @@ def heard(failure): return [failure["type"], failure["message"]]
 """
 
 
-def test_what_python_returned_is_what_python_gets(cluster: Cluster) -> None:
+def test_python_values_pass_between_functions_unchanged(cluster: Cluster) -> None:
     known: dict[str, Any] = {}
     exec(VALUES, known)
     values = known["VALUES"]
@@ -342,7 +342,7 @@ def test_what_python_returned_is_what_python_gets(cluster: Cluster) -> None:
         assert json.loads(printed) == values["big"]
 
 
-def test_the_next_result_takes_the_new_way_while_the_flow_runs(cluster: Cluster) -> None:
+def test_next_result_uses_a_changed_route_while_the_flow_runs(cluster: Cluster) -> None:
     with stage(cluster, "rewire") as net:
         flow = {"t": net.coded(CODE, "keep"), "u": net.coded(CODE, "keep2", "keep3")}
         net.apply(flow, [{"from": "t.keep", "to": "u.keep2", "name": "way"}])
@@ -459,7 +459,7 @@ def test_joins_gathers_and_canvases_can_be_made_on_the_command_line(cluster: Clu
         assert (waits["name"], waits["ready"]) == ("spelt.a.go-a.both.left", 0)
 
 
-def test_canvases_on_the_command_line_say_what_they_lack(cluster: Cluster) -> None:
+def test_incomplete_canvases_on_the_command_line_report_what_is_missing(cluster: Cluster) -> None:
     with stage(cluster, "lacking"):
         for words, said in (
             (("funnel", "--step", "a.x"), '"final" is missing'),

@@ -16,7 +16,7 @@ import pytest
 from flowctl.model.states import CallStatus
 from flowctl.services.queues import queues
 from tests.cluster import Cluster, until
-from tests.stage import STEPS, Stage, stage
+from tests.network_driver import STEPS, Stage, stage
 from tests.warm_cli import flowctl
 
 pytestmark = pytest.mark.process
@@ -56,7 +56,7 @@ def items(net: Stage, *words: str) -> list[dict[str, Any]]:
     return list(json.loads(net.say(*words, "-o", "json"))["items"])
 
 
-def test_calls_run_again_as_they_were_or_with_another_input(cluster: Cluster) -> None:
+def test_calls_are_replayed_with_the_original_or_a_new_input(cluster: Cluster) -> None:
     with stage(cluster, "again") as net:
         net.apply(
             {"a": net.coded(WORK, "half", "strict", "keep", "pair")},
@@ -130,7 +130,7 @@ def test_calls_run_again_as_they_were_or_with_another_input(cluster: Cluster) ->
         assert "did not fail" in refused.stderr
 
 
-def test_what_a_join_fired_runs_again_with_all_its_arguments(cluster: Cluster) -> None:
+def test_joined_call_is_replayed_with_all_its_arguments(cluster: Cluster) -> None:
     with stage(cluster, "twins") as net:
         net.apply({"a": net.coded(WORK, "pair")})
         pairs = ("--arg", "left=1", "--arg", "right=1")
@@ -151,7 +151,7 @@ def test_what_a_join_fired_runs_again_with_all_its_arguments(cluster: Cluster) -
         assert "was used by another call" in refused.stderr
 
 
-def test_what_a_scatter_sent_runs_again_as_a_list_of_one(cluster: Cluster) -> None:
+def test_scattered_value_is_replayed_as_a_single_item_list(cluster: Cluster) -> None:
     work = """
 def many(n):
     yield from range(n)
@@ -193,7 +193,7 @@ def slow(n, emit):
 """
 
 
-def test_every_step_of_every_call_is_told_once(cluster: Cluster) -> None:
+def test_each_step_of_each_call_emits_one_event(cluster: Cluster) -> None:
     with stage(cluster, "lives") as net:
         retry = {"max": 1, "backoff": "100ms"}
         net.apply({"a": net.coded(LIVES, "flaky", "slow", retry=retry, cpus=4)})
@@ -233,7 +233,7 @@ def test_every_step_of_every_call_is_told_once(cluster: Cluster) -> None:
             assert heard()["action"] == "added"
 
 
-def test_a_renamed_plug_takes_along_what_waits(cluster: Cluster) -> None:
+def test_renamed_plug_keeps_its_queued_messages(cluster: Cluster) -> None:
     with stage(cluster, "names") as net:
 
         def waiting(plug: str) -> int:

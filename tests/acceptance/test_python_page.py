@@ -54,7 +54,7 @@ def command(cluster: Cluster, text: str) -> None:
     assert said == expected.replace("HERE", str(Path.cwd()))
 
 
-def test_the_page_is_true(cluster: Cluster) -> None:
+def test_documented_examples_run(cluster: Cluster) -> None:
     names: dict[str, object] = {"__name__": "page"}
     parser, runner = doctest.DocTestParser(), doctest.DocTestRunner(verbose=False)
     kinds = []

@@ -19,7 +19,7 @@ import pytest
 
 from flowctl.model.states import CallStatus
 from tests.cluster import PATIENCE, Cluster, has_ended, until
-from tests.stage import STEPS, Stage
+from tests.network_driver import STEPS, Stage
 
 pytestmark = pytest.mark.process
 
@@ -180,7 +180,7 @@ def gone(processes: list[psutil.Process]) -> bool:
 
 
 @pytest.mark.parametrize("how", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
-def test_a_run_that_is_ended_leaves_no_process(tmp_path: Path, how: signal.Signals) -> None:
+def test_terminated_run_leaves_no_process(tmp_path: Path, how: signal.Signals) -> None:
     with running(tmp_path) as process:
         family = processes_of(tmp_path)
         assert len(family) >= 5  # flowctl, schedulerd, agentd, worker, executor
@@ -215,7 +215,7 @@ def test_up_and_down(tmp_path: Path) -> None:
     assert "no active scheduler" in status.stdout + status.stderr
 
 
-def test_a_broken_recipe_is_told_with_every_problem(tmp_path: Path) -> None:
+def test_invalid_recipe_reports_every_problem(tmp_path: Path) -> None:
     recipe = tmp_path / "recipe.yaml"
     recipe.write_text(
         "version: 1\nnetwork: shop\nprocessors:\n  a:\n    source: {code: 'def f(x): return x'}\n"

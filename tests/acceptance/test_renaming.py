@@ -9,7 +9,7 @@ import pytest
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import CallStatus, Desired
 from tests.cluster import Cluster, until
-from tests.stage import STEPS, Stage
+from tests.network_driver import STEPS, Stage
 
 pytestmark = pytest.mark.process
 

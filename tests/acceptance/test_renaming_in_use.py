@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.cluster import Cluster, until
-from tests.stage import STEPS, Stage, stage
+from tests.network_driver import STEPS, Stage, stage
 
 pytestmark = pytest.mark.process
 

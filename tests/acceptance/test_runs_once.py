@@ -21,7 +21,7 @@ from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls, queued
 from flowctl.services.networks import sockets
 from tests.cluster import Cluster, until
-from tests.stage import STEPS, Stage, stage
+from tests.network_driver import STEPS, Stage, stage
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
@@ -91,7 +91,7 @@ def runs(net: Stage) -> Counter[str]:
     return found
 
 
-def test_a_key_runs_once_however_often_and_from_where_it_is_sent(cluster: Cluster) -> None:
+def test_keyed_call_runs_once_regardless_of_repeats_and_senders(cluster: Cluster) -> None:
     with stage(cluster, "keys") as net:
         net.apply({"a": net.coded(CODE, "step", "fails", "second", cpus=2, retry={"max": 1})})
         for _ in range(3):
@@ -139,7 +139,7 @@ def test_a_key_runs_once_also_where_calls_are_not_recorded(cluster: Cluster, tra
         assert kept == {(0, "")}, "only that it ran"
 
 
-def test_what_follows_a_key_runs_once(cluster: Cluster) -> None:
+def test_downstream_calls_of_a_keyed_call_run_once(cluster: Cluster) -> None:
     with stage(cluster, "follows") as net:
         net.apply(
             {
@@ -190,7 +190,7 @@ def test_a_key_runs_again_when_its_worker_was_killed(cluster: Cluster) -> None:
         assert runs(net) == Counter({"x": 2})
 
 
-def test_what_a_full_queue_holds_back_for_long_runs_once(cluster: Cluster) -> None:
+def test_output_long_blocked_by_a_full_queue_runs_once(cluster: Cluster) -> None:
     """The scheduler sends what is left in the outbox, but not what a worker still holds."""
     with stage(cluster, "pressure") as net:
         net.apply(
@@ -245,7 +245,7 @@ def test_a_queued_call_that_was_cancelled_never_runs(cluster: Cluster) -> None:
         assert runs(net) == Counter({"busy": 1, "1": 1, "3": 1})
 
 
-def test_nothing_starts_any_more_when_cancel_has_returned(cluster: Cluster) -> None:
+def test_no_call_starts_after_cancel_returns(cluster: Cluster) -> None:
     """Two workers take these calls all the time."""
     with stage(cluster, "flood") as net:
         net.apply({"a": net.coded(CODE + SLOW, "slow", "spread", cpus=4)}, ["a.spread -> a.slow"])

@@ -11,7 +11,7 @@ import pytest
 
 from tests.cluster import Cluster
 from tests.command import Command
-from tests.stage import Stage, stage
+from tests.network_driver import Stage, stage
 
 pytestmark = pytest.mark.process
 
@@ -94,7 +94,7 @@ def test_a_new_value_replaces_only_the_executors_that_use_it(shop: Stage) -> Non
     assert shop.executors("other") == others
 
 
-def test_the_value_is_found_nowhere(shop: Stage) -> None:
+def test_secret_value_is_never_exposed(shop: Stage) -> None:
     cluster = shop.cluster
     for value in (FIRST, SECOND):
         set_secret(shop, value)

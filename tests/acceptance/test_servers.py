@@ -21,8 +21,8 @@ from flowctl.model.cluster.requests import FOR_AGENTS
 from flowctl.model.states import AgentStatus
 from tests.accounts import AccountCluster
 from tests.cluster import PATIENCE, Cluster, until
+from tests.network_driver import STEPS, Stage, stage
 from tests.servers.rabbitmq import PASSWORD
-from tests.stage import STEPS, Stage, stage
 
 pytestmark = [
     pytest.mark.process, pytest.mark.rabbit, pytest.mark.postgres, pytest.mark.slow,
@@ -125,7 +125,7 @@ def test_joins_and_gathers(cluster: Cluster) -> None:
         assert net.value(gathered.id) == list(range(50))
 
 
-def test_what_a_lost_agent_served_is_served_by_the_other(cluster: Cluster) -> None:
+def test_other_agent_takes_over_from_a_lost_agent(cluster: Cluster) -> None:
     with stage(cluster, "moved") as net:
         net.apply({"a": net.coded(STEPS, "gated", cpus=1)})
         (home,) = placed(net)

@@ -10,7 +10,7 @@ import pytest
 from flowctl.model.calls.calls import Call
 from flowctl.model.states import CallStatus, DeploymentStatus, ProcessorStatus
 from tests.cluster import Cluster, until
-from tests.stage import Stage, stage
+from tests.network_driver import Stage, stage
 
 pytestmark = pytest.mark.process
 
@@ -136,7 +136,7 @@ def outcome(net: Stage, socket: str) -> Call:
         ("closes", "killed", "", 3),
     ],
 )
-def test_it_fails_as_what_it_was(
+def test_failure_keeps_its_original_error_type(
     net: Stage, socket: str, kind: str, message: str, attempt: int
 ) -> None:
     call = outcome(net, socket)
@@ -157,7 +157,7 @@ def test_a_traceback_shows_the_line_of_the_user(net: Stage) -> None:
     assert "no 8" in net.say("errors", "a", "--full")
 
 
-def test_200_megabytes_of_output_are_cut_with_a_word_on_it(net: Stage) -> None:
+def test_200_megabytes_of_output_are_truncated_with_a_notice(net: Stage) -> None:
     call = outcome(net, "prints")
     assert call.status is CallStatus.FINISHED
     printed = net.control.store.traffic.calls.get(call.id).output
@@ -168,22 +168,22 @@ def test_200_megabytes_of_output_are_cut_with_a_word_on_it(net: Stage) -> None:
 
 
 @pytest.mark.parametrize(("socket", "result"), [("waits", 8), ("forks", 7), ("threads", 7)])
-def test_it_may(net: Stage, socket: str, result: int) -> None:
+def test_unusual_user_code_succeeds(net: Stage, socket: str, result: int) -> None:
     assert net.value(outcome(net, socket).id) == result
 
 
-def test_what_it_abandons_leaves_no_zombie(net: Stage) -> None:
+def test_abandoned_child_processes_leave_no_zombies(net: Stage) -> None:
     (pid,) = net.values(net.send("a.abandons", [7]))
     until(lambda: not psutil.pid_exists(pid), "somebody lets it go")
 
 
-def test_what_is_no_json_is_refused_before_it_is_sent(net: Stage) -> None:
+def test_non_json_value_is_rejected_before_sending(net: Stage) -> None:
     refused = net.cluster.invoke("-n", net.name, "send", "a.fine", "{'a': 1}")
     assert (refused.returncode, refused.stdout) == (2, "")
     assert "not JSON" in refused.stderr
 
 
-def test_code_that_cannot_be_imported_burns_no_message(cluster: Cluster) -> None:
+def test_import_error_consumes_no_message(cluster: Cluster) -> None:
     with stage(cluster, "imports") as net:
         file = net.write(
             {"a": net.coded("import nothing_of_this_name\ndef f(n):\n    return n", "f")}
@@ -222,7 +222,7 @@ def test_a_function_that_is_missing_is_named(cluster: Cluster) -> None:
         assert '"rows" is not in module lib_missing' in refused.stderr
 
 
-def test_code_is_changed_without_losing_what_waits(cluster: Cluster) -> None:
+def test_code_change_keeps_queued_messages(cluster: Cluster) -> None:
     with stage(cluster, "change") as net:
         net.apply({"a": net.coded("def f(n):\n    return [n, 1]", "f")})
         before = net.send("a.f", [0, 1])

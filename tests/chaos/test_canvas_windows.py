@@ -14,7 +14,7 @@ WINDOWS = ("worker.executed", "worker.committed", "worker.published")
 
 @pytest.mark.slow
 @pytest.mark.process
-def test_canvases_end_right_whatever_is_killed(
+def test_canvases_finish_correctly_whichever_process_is_killed(
     name: str, servers: Servers | None, tmp_path: Path
 ) -> None:
     kills = {"embedded": 4, "servers": 8}[name]  # the eighth is an outage of the broker

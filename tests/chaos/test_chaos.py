@@ -12,7 +12,7 @@ from tests.chaos.runner import wreak
 
 @pytest.mark.slow
 @pytest.mark.process
-def test_nothing_is_lost_whatever_is_killed(
+def test_nothing_is_lost_whichever_process_is_killed(
     name: str, servers: Servers | None, tmp_path: Path
 ) -> None:
     kills = {"embedded": 10, "servers": 16}[name]  # every eighth is an outage of a server
@@ -28,7 +28,7 @@ def test_nothing_is_lost_whatever_is_killed(
 
 @pytest.mark.slow
 @pytest.mark.process
-def test_no_offered_call_is_lost_whatever_is_killed(tmp_path: Path) -> None:
+def test_no_offered_call_is_lost_whichever_process_is_killed(tmp_path: Path) -> None:
     with pair("embedded", tmp_path) as (cluster, _):
         verdict = wreak(CALLS, cluster, seconds=300, kills=12, pause=0.7, seed=20261226)
     assert (verdict.lost, verdict.doubled, verdict.wrong) == ([], [], []), verdict.sentence()

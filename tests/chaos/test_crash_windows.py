@@ -40,7 +40,7 @@ def send(cluster: Cluster) -> dict[str, int]:
 
 @pytest.mark.process
 @pytest.mark.parametrize("point", WINDOWS)
-def test_each_crash_window_loses_and_doubles_nothing(point: str, tmp_path: Path) -> None:
+def test_no_crash_window_loses_or_duplicates_messages(point: str, tmp_path: Path) -> None:
     mark = tmp_path / "killed"
     env = {"FLOWCTL_FAILPOINT": f"{point}:kill:1:{mark}", "FLOWCTL_CLAIM_AFTER": "1"}
     cluster = Cluster(tmp_path, agents=1, cpus=8, env=env)

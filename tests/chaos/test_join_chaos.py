@@ -11,7 +11,7 @@ from tests.chaos.runner import wreak
 
 @pytest.mark.slow
 @pytest.mark.process
-def test_values_meet_once_whatever_is_killed(
+def test_values_are_joined_once_whichever_process_is_killed(
     name: str, servers: Servers | None, tmp_path: Path
 ) -> None:
     kills = {"embedded": 5, "servers": 8}[name]  # the eighth is an outage of the broker

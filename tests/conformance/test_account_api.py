@@ -52,7 +52,7 @@ def user(control: Control, name: str, role: Role) -> Control:
     return control.limited(token).acting("api", "test")
 
 
-def test_it_checks_the_logins_of_others(team: Team, tmp_path: Path) -> None:
+def test_api_account_verifies_other_logins(team: Team, tmp_path: Path) -> None:
     with served(team, tmp_path / "owner", OWNER) as control:
         made, secret = tokens.add(control, "shop", Role.VIEWER)
     with served(team, tmp_path / "api") as control:
@@ -95,7 +95,7 @@ def test_a_purge_is_in_the_history_once(team: Team, tmp_path: Path) -> None:
     assert [entry.who for entry in team.owner.journal.entries()] == ["ana (token)"]
 
 
-def test_grants_of_an_earlier_version_do_not_include_it(team: Team) -> None:
+def test_grants_of_an_earlier_version_exclude_the_api_role(team: Team) -> None:
     """Its account would have no right at all."""
     team.sql(OWNER, "ALTER FUNCTION flowctl_rights_of(account) RENAME TO newer")
     team.sql(

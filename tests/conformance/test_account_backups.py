@@ -26,7 +26,7 @@ def team(shared_postgres: PostgresServer) -> Iterator[Team]:
     made.close()
 
 
-def test_what_daemons_with_accounts_send_is_in_the_backup(team: Team) -> None:
+def test_backup_includes_messages_sent_by_daemons_with_accounts(team: Team) -> None:
     team.add("backup_agent", Role.AGENT)
     team.add("backup_admin", Role.ADMIN)
     lines: list[bytes] = []

@@ -21,7 +21,9 @@ from tests.repositories import Repository
 from tests.servers.postgres import PostgresServer
 
 
-def test_operators_keep_the_commit(shared_postgres: PostgresServer, tmp_path: Path) -> None:
+def test_operator_restart_keeps_the_git_commit(
+    shared_postgres: PostgresServer, tmp_path: Path
+) -> None:
     @contextmanager
     def control_of(name: str) -> Iterator[Control]:
         settings = load({"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_STATE": team.url(name)})

@@ -42,7 +42,7 @@ def team(shared_postgres: PostgresServer) -> Iterator[Team]:
     made.close()
 
 
-def test_the_copies_follow_who_may_change_them(team: Team) -> None:
+def test_copies_are_updated_by_an_authorised_account_or_the_scheduler(team: Team) -> None:
     def timeout() -> float:
         return team.owner.flows.processor("pay-till", "shop").spec.timeout
 
@@ -58,7 +58,9 @@ def test_the_copies_follow_who_may_change_them(team: Team) -> None:
 
 
 @pytest.mark.parametrize("name", ["", "pay-till"])
-def test_locks_of_others_do_not_prevent_changes_of_what_they_use(team: Team, name: str) -> None:
+def test_locks_on_using_networks_do_not_block_changes_to_the_used_network(
+    team: Team, name: str
+) -> None:
     kind = "processor" if name else "network"
     lock = Lock(
         network="shop", kind=kind, name=name, reason="", locked_by="bob", locked_at=stores.NOON
@@ -72,7 +74,7 @@ def test_locks_of_others_do_not_prevent_changes_of_what_they_use(team: Team, nam
     assert team.owner.flows.processor("pay-till", "shop").spec.timeout == 2
 
 
-def test_what_a_hidden_network_uses_can_be_neither_deleted_nor_renamed(team: Team) -> None:
+def test_network_used_by_a_hidden_network_cannot_be_deleted_or_renamed(team: Team) -> None:
     with team.store("bill_dev") as store:
         assert [network.name for network in store.flows.networks()] == ["billing"]
         for act in (
@@ -90,7 +92,7 @@ def test_what_a_hidden_network_uses_can_be_neither_deleted_nor_renamed(team: Tea
         store.flows.delete_network("billing")
 
 
-def test_who_may_change_all_users_can_rename_what_they_use(team: Team) -> None:
+def test_rename_is_allowed_with_rights_to_all_using_networks(team: Team) -> None:
     with team.store("dev") as store:
         store.renaming.processor("billing", "till", "desk")
         store.renaming.processor("shop", "pay", "cash")

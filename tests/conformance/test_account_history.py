@@ -112,7 +112,7 @@ def test_changes_by_daemons_and_the_owner_are_not_recorded(team: Team) -> None:
     assert not recorded(team)
 
 
-def test_what_was_changed_with_sql_can_be_undone(team: Team, operator: Control) -> None:
+def test_sql_changes_can_be_undone(team: Team, operator: Control) -> None:
     before = processors.find(operator, "shop/parse")
     team.sql(
         "history_operator",
@@ -141,7 +141,7 @@ def test_flowctl_records_its_own_changes(team: Team, operator: Control) -> None:
     ]  # fmt: skip
 
 
-def test_an_entry_about_something_else_hides_nothing(team: Team, operator: Control) -> None:
+def test_unrelated_history_entry_does_not_hide_a_change(team: Team, operator: Control) -> None:
     """A client that records another change than the one that it makes."""
 
     def restart_and_stop() -> None:

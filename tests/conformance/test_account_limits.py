@@ -180,13 +180,13 @@ def test_sql_cannot_do_what_flowctl_refuses(team: Team, role: Role, acts: dict[s
     )
 
 
-def test_senders_record_only_what_they_may_do(team: Team) -> None:
+def test_senders_can_record_only_permitted_actions(team: Team) -> None:
     team.add("limits_caller", Role.VIEWER, granted=(Right.SEND,))
     note, change = entry("retry", objects="queue/shop.parse.rows"), entry("scale", scaled())
     assert team.refusals("limits_caller", [note, change]).keys() == {change}
 
 
-def test_a_network_cannot_be_deleted_around_a_lock(team: Team) -> None:
+def test_deleting_a_network_cannot_bypass_a_lock(team: Team) -> None:
     """Rows that a cascade deletes are checked as well."""
     with pytest.raises(
         psycopg2.errors.InsufficientPrivilege, match="processor parse is locked by ana"
@@ -275,7 +275,7 @@ def test_a_canvas_may_end_when_it_is_sent(home: Home, body: bytes, status: CallS
         assert call_changes.delete(control, CallFilter(run_id=id_)) == 1
 
 
-def test_operators_cancel_what_waits(home: Home) -> None:
+def test_operators_cancel_queued_calls(home: Home) -> None:
     with home.login("limits_operator") as control:
         program = Pipeline(steps=(Parallel(branches=(Step(socket="store.save"),)),))
         for cancel in (cancellations.cancel, cancellations.cancel_run):

@@ -36,7 +36,9 @@ def team(shared_postgres: PostgresServer) -> Iterator[Team]:
 @pytest.mark.parametrize(
     "ends", [("parse.rows", "billing/price.total"), ("billing/price.total", "store.save")]
 )
-def test_neither_by_a_recipe_nor_by_sql(team: Team, ends: tuple[str, str]) -> None:
+def test_limited_account_cannot_link_networks_by_recipe_or_sql(
+    team: Team, ends: tuple[str, str]
+) -> None:
     source, target = ends
     with team.store("shop_ana") as store, pytest.raises(FlowError):
         apply(store, shop(plugs=(PlugSpec(source=source, target=target),)))
@@ -45,7 +47,7 @@ def test_neither_by_a_recipe_nor_by_sql(team: Team, ends: tuple[str, str]) -> No
         team.sql("shop_ana", "UPDATE plug SET spec = %s WHERE network = 'shop'", spec)
 
 
-def test_it_cannot_remove_what_others_are_connected_with(team: Team) -> None:
+def test_limited_account_cannot_remove_objects_linked_to_other_networks(team: Team) -> None:
     plug = PlugSpec(source="shop/parse.rows", target="receipt.line")
     desk = NetworkSpec(name="desk", processors=(processor("receipt", "line"),), plugs=(plug,))
     apply(team.owner, desk)
@@ -64,7 +66,7 @@ def test_it_cannot_remove_what_others_are_connected_with(team: Team) -> None:
     ]  # fmt: skip
 
 
-def test_everyone_sees_which_runs_it_cancelled(team: Team, tmp_path: Path) -> None:
+def test_every_account_sees_the_runs_it_cancelled(team: Team, tmp_path: Path) -> None:
     """Workers drop their messages, so a retry would lose the dead letters."""
     run = RunId("cancelled")
     with team.store("shop_ana") as store:

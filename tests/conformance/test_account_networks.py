@@ -346,7 +346,7 @@ def test_the_owner_must_be_able_to_create_roles(shared_postgres: PostgresServer)
         other.close()
 
 
-def test_a_file_has_no_accounts(tmp_path: Path) -> None:
+def test_file_database_has_no_accounts(tmp_path: Path) -> None:
     with closing(open_store(f"sqlite:///{tmp_path}/state.db")) as store:
         store.migrate()
         assert (store.accounts.current(), store.accounts.listed()) == (None, [])

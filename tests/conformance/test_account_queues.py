@@ -96,7 +96,7 @@ def request(store: Store, act: str, *queues: str) -> str:
 
 
 @pytest.mark.parametrize("name", PEOPLE)
-def test_a_request_needs_the_right_to_it(team: Team, name: str) -> None:
+def test_request_requires_its_permission(team: Team, name: str) -> None:
     accepted = set()
     with team.store(f"queues_{name}") as store:
         for wanted in REQUESTS:
@@ -108,7 +108,7 @@ def test_a_request_needs_the_right_to_it(team: Team, name: str) -> None:
     assert accepted == {wanted for wanted, names in REQUESTS.items() if name in names.split()}
 
 
-def test_only_the_account_that_asked_sees_the_answer(team: Team) -> None:
+def test_only_the_requesting_account_sees_the_response(team: Team) -> None:
     with (
         team.store("queues_guest") as store,
         team.store("queues_operator") as other,
@@ -134,7 +134,7 @@ def test_only_the_account_that_asked_sees_the_answer(team: Team) -> None:
     assert not team.owner.dump()["daemon_request"]
 
 
-def test_no_request_is_accepted_where_none_is_checked(team: Team) -> None:
+def test_request_is_rejected_where_permissions_are_not_checked(team: Team) -> None:
     """As in a database that an earlier version of flowctl has migrated."""
     team.sql(OWNER, "DROP FUNCTION flowctl_check_queue_request CASCADE")
     team.sql(OWNER, "COMMENT ON FUNCTION flowctl_may IS 'old'")
@@ -149,7 +149,7 @@ def test_no_request_is_accepted_where_none_is_checked(team: Team) -> None:
         team.sql("queues_viewer", forged.replace("forged", "again"))
 
 
-def test_the_scheduler_gets_what_was_checked(team: Team) -> None:
+def test_scheduler_receives_the_validated_request(team: Team) -> None:
     """Readers of JSON differ in which of several equal keys they use."""
     body = '{"act": "purge", "act": "peek", "network": "shop", "queues": ["shop.store.save"]}'
     with team.store("queues_operator") as store:

@@ -46,7 +46,9 @@ def team(shared_postgres: PostgresServer) -> Iterator[Team]:
 
 
 @pytest.mark.parametrize("name", ACCOUNTS)
-def test_a_report_contains_what_the_account_may_read(team: Team, tmp_path: Path, name: str) -> None:
+def test_report_contains_only_data_the_account_may_read(
+    team: Team, tmp_path: Path, name: str
+) -> None:
     settings = load({"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_STATE": team.url(f"report_{name}")})
     settings.paths.make()
     file = tmp_path / "report.zip"

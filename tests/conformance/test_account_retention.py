@@ -29,7 +29,7 @@ def team(shared_postgres: PostgresServer) -> Iterator[Team]:
     made.close()
 
 
-def test_people_delete_records_of_calls_and_only_the_scheduler_cancellations(
+def test_users_delete_call_records_and_only_the_scheduler_deletes_cancellations(
     team: Team, tmp_path: Path
 ) -> None:
     def deleted(role: Role, *networks: str) -> tuple[int, list[str]]:

@@ -235,7 +235,7 @@ def shop(team: Team) -> None:
 
 @pytest.mark.usefixtures("shop")
 @pytest.mark.parametrize("role", Role)
-def test_a_role_may_do_what_it_is_for(team: Team, role: Role) -> None:
+def test_each_role_has_its_intended_permissions(team: Team, role: Role) -> None:
     done = {}
     with team.store(f"role_{role}") as store:
         for number, act in enumerate(ACTS):
@@ -290,7 +290,7 @@ SQL = {
 
 @pytest.mark.usefixtures("shop")
 @pytest.mark.parametrize("role", Role)
-def test_plain_sql_can_do_no_more(team: Team, role: Role) -> None:
+def test_plain_sql_grants_no_extra_permissions(team: Team, role: Role) -> None:
     refused = team.refusals(f"role_{role}", SQL)
     wanted = {statement for statement, roles in SQL.items() if role not in roles.split()}
     assert refused.keys() == wanted, refused

@@ -44,7 +44,7 @@ def test_a_developer_sets_secrets_and_is_recorded(team: Team) -> None:
         assert found.updated_by == "dev"
 
 
-def test_a_developer_of_another_network_does_not(team: Team) -> None:
+def test_developer_of_another_network_cannot_set_secrets(team: Team) -> None:
     team.add("dev", Role.DEVELOPER, networks=("bank",))
     with team.store("dev") as store:
         assert store.secrets.listed() == []

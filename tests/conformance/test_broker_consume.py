@@ -15,7 +15,7 @@ from tests.inbox import PATIENCE, Inbox, consuming, depth, outgoing, publish, un
 Name = Callable[[str], str]
 
 
-def test_no_more_is_delivered_than_the_window_holds(broker: Broker, queue: str) -> None:
+def test_deliveries_do_not_exceed_the_prefetch_window(broker: Broker, queue: str) -> None:
     bodies = publish(broker, queue, 10)
     with consuming(broker, queue, prefetch=4) as inbox:
         inbox.wait(4)
@@ -62,7 +62,7 @@ def test_a_wider_window_lets_more_in_and_zero_stops_the_flow(broker: Broker, que
         inbox.wait(8)
 
 
-def test_a_window_of_zero_takes_nothing_at_the_beginning(broker: Broker, queue: str) -> None:
+def test_zero_window_delivers_nothing_from_the_start(broker: Broker, queue: str) -> None:
     publish(broker, queue, 3)
     with consuming(broker, queue, prefetch=0) as inbox:
         assert inbox.subscription
@@ -70,7 +70,7 @@ def test_a_window_of_zero_takes_nothing_at_the_beginning(broker: Broker, queue: 
         assert [one.redelivered for one in inbox.wait(3)] == [False] * 3
 
 
-def test_what_is_given_back_comes_again_flagged(broker: Broker, queue: str) -> None:
+def test_requeued_message_is_flagged_as_redelivered(broker: Broker, queue: str) -> None:
     publish(broker, queue, 1)
     with consuming(broker, queue) as inbox:
         assert inbox.subscription
@@ -83,7 +83,7 @@ def test_what_is_given_back_comes_again_flagged(broker: Broker, queue: str) -> N
     assert again.message == first.message
 
 
-def test_what_is_given_back_keeps_its_place(broker: Broker, queue: str) -> None:
+def test_requeued_message_keeps_its_position(broker: Broker, queue: str) -> None:
     bodies = publish(broker, queue, 5)
     with consuming(broker, queue, prefetch=2) as inbox:
         inbox.wait(2)
@@ -91,7 +91,7 @@ def test_what_is_given_back_keeps_its_place(broker: Broker, queue: str) -> None:
     assert [one.body.decode() for one in broker.peek(queue)] == bodies
 
 
-def test_closing_gives_back_what_was_not_acknowledged(
+def test_closing_a_subscription_requeues_unacknowledged_messages(
     connect: Callable[[], Broker], name: Name
 ) -> None:
     broker = connect()
@@ -106,7 +106,9 @@ def test_closing_gives_back_what_was_not_acknowledged(
         assert inbox.bodies() == ["1", "3"]
 
 
-def test_closing_the_broker_gives_back_as_well(connect: Callable[[], Broker], name: Name) -> None:
+def test_closing_the_broker_requeues_unacknowledged_messages(
+    connect: Callable[[], Broker], name: Name
+) -> None:
     broker, other = connect(), connect()
     broker.declare([QueueSpec(name=name("q"))])
     publish(broker, name("q"), 3)
@@ -150,7 +152,7 @@ def test_consumers_are_counted(broker: Broker, queue: str) -> None:
     until(lambda: depth(broker, queue).consumers == 0)
 
 
-def test_every_queue_of_a_subscription_gets_its_turn(broker: Broker, name: Name) -> None:
+def test_every_queue_of_a_subscription_is_served(broker: Broker, name: Name) -> None:
     queues = [name(str(number)) for number in range(4)]
     broker.declare([QueueSpec(name=queue) for queue in queues])
     for queue in queues:
@@ -197,7 +199,7 @@ def test_queues_can_be_added_and_dropped(broker: Broker, name: Name) -> None:
     assert inbox.bodies() == ["0", "2"]
 
 
-def test_adding_twice_and_dropping_what_is_not_there_is_nothing(
+def test_adding_twice_and_dropping_an_unknown_queue_change_nothing(
     broker: Broker, queue: str, name: Name
 ) -> None:
     with consuming(broker, queue) as inbox:
@@ -209,7 +211,7 @@ def test_adding_twice_and_dropping_what_is_not_there_is_nothing(
         until(lambda: depth(broker, queue).consumers == 1)
 
 
-def test_an_added_queue_that_is_missing_is_found_when_it_comes(
+def test_added_missing_queue_is_consumed_once_it_exists(
     connect: Callable[[], Broker], name: Name
 ) -> None:
     broker, other = connect(), connect()
@@ -229,7 +231,7 @@ def test_consuming_an_unknown_queue_is_an_error(broker: Broker, name: Name) -> N
         broker.consume([name("nowhere")], prefetch=1, on_delivery=lambda _: None)
 
 
-def test_acks_of_what_is_not_held_are_ignored(broker: Broker, queue: str) -> None:
+def test_acks_of_unknown_deliveries_are_ignored(broker: Broker, queue: str) -> None:
     publish(broker, queue, 2)
     with consuming(broker, queue) as inbox:
         assert inbox.subscription

@@ -41,7 +41,7 @@ def drain(broker: Broker, queue: str) -> list[str]:
     return inbox.bodies()
 
 
-def test_what_a_killed_consumer_held_comes_back_flagged(
+def test_messages_of_a_killed_consumer_are_redelivered_flagged(
     broker: Broker, queue: str, start: Start
 ) -> None:
     bodies = publish(broker, queue, 15)
@@ -68,7 +68,7 @@ def test_a_waiting_consumer_takes_over_from_a_killed_one(
     assert {one.redelivered for one in inbox.all} == {True}
 
 
-def test_what_a_killed_consumer_held_is_ready_though_nobody_consumes(
+def test_messages_of_a_killed_consumer_become_ready_without_another_consumer(
     broker: Broker, queue: str, start: Start
 ) -> None:
     publish(broker, queue, 10)
@@ -80,7 +80,7 @@ def test_what_a_killed_consumer_held_is_ready_though_nobody_consumes(
 
 
 @pytest.mark.parametrize("batches", [1, 5, 17])
-def test_what_a_killed_publisher_saw_confirmed_is_there_once(
+def test_confirmed_messages_of_a_killed_publisher_exist_exactly_once(
     broker: Broker, queue: str, start: Start, batches: int
 ) -> None:
     program = start("publish")

@@ -12,7 +12,7 @@ from tests.inbox import outgoing, publish
 Name = Callable[[str], str]
 
 
-def test_a_waiting_message_is_found_with_what_is_before_it(broker: Broker, queue: str) -> None:
+def test_queued_message_is_found_with_its_position(broker: Broker, queue: str) -> None:
     publish(broker, queue, 3)
     wanted = outgoing(queue, "wanted")
     broker.publish([wanted])
@@ -24,7 +24,7 @@ def test_a_waiting_message_is_found_with_what_is_before_it(broker: Broker, queue
     assert [one.body for one in broker.peek(queue)] == [b"0", b"1", b"2", b"wanted", b"0"]
 
 
-def test_a_delayed_message_is_found_with_the_queue_it_is_for(
+def test_delayed_message_is_found_with_its_target_queue(
     broker: Broker, broker_url: str, queue: str
 ) -> None:
     wanted = outgoing(queue, "later", delay=600.0)
@@ -34,6 +34,6 @@ def test_a_delayed_message_is_found_with_the_queue_it_is_for(
     assert (place.queue, place.ahead, place.message.body) == (queue, None, b"later")
 
 
-def test_what_is_nowhere_is_not_found(broker: Broker, queue: str, name: Name) -> None:
+def test_unknown_message_is_not_found(broker: Broker, queue: str, name: Name) -> None:
     publish(broker, queue, 3)
     assert broker.locate(new_id(), [queue, name("missing")]) is None

@@ -37,7 +37,7 @@ RICH = Message(
 )
 
 
-def test_every_field_arrives_as_it_was(broker: Broker, queue: str) -> None:
+def test_all_fields_round_trip(broker: Broker, queue: str) -> None:
     broker.publish([Outgoing(queue=queue, message=RICH)])
     with consuming(broker, queue) as inbox:
         (delivery,) = inbox.wait(1)
@@ -46,7 +46,7 @@ def test_every_field_arrives_as_it_was(broker: Broker, queue: str) -> None:
     assert (delivery.redelivered, delivery.deliveries) == (False, 0)
 
 
-def test_least_of_all_fields_arrives_as_it_was(broker: Broker, queue: str) -> None:
+def test_minimal_message_round_trips(broker: Broker, queue: str) -> None:
     plain = message(b"null")
     broker.publish([Outgoing(queue=queue, message=plain)])
     with consuming(broker, queue) as inbox:
@@ -80,7 +80,7 @@ def test_nothing_is_published_by_an_empty_publish(broker: Broker) -> None:
     assert broker.publish_soon([]).result(PATIENCE) is None
 
 
-def test_an_unknown_queue_is_told_and_the_others_get_theirs(
+def test_unknown_queue_is_reported_and_other_messages_are_delivered(
     broker: Broker, queue: str, name: Name
 ) -> None:
     lost = outgoing(name("nowhere"))
@@ -90,7 +90,7 @@ def test_an_unknown_queue_is_told_and_the_others_get_theirs(
     assert [one.body for one in broker.peek(queue)] == [b"before", b"after"]
 
 
-def test_a_body_over_the_limit_is_told_and_the_others_get_theirs(
+def test_oversized_body_is_reported_and_other_messages_are_delivered(
     broker: Broker, queue: str
 ) -> None:
     huge = outgoing(queue, b"x" * (MAX_SENT + 1))
@@ -100,7 +100,7 @@ def test_a_body_over_the_limit_is_told_and_the_others_get_theirs(
     assert [one.body for one in broker.peek(queue)] == [b"before", b"after"]
 
 
-def test_what_cannot_be_written_is_refused(broker: Broker, queue: str) -> None:
+def test_unencodable_message_is_rejected(broker: Broker, queue: str) -> None:
     odd = [message(id="x" * 300), message(plug="\ud800"), message(extra={"n" * 300: "v"})]
     with pytest.raises(PublishFailed) as failure:
         broker.publish([Outgoing(queue=queue, message=one) for one in odd])
@@ -108,7 +108,9 @@ def test_what_cannot_be_written_is_refused(broker: Broker, queue: str) -> None:
     assert depth(broker, queue).ready == 0
 
 
-def test_a_full_queue_refuses_and_keeps_what_it_has(broker: Broker, name: Name) -> None:
+def test_full_queue_rejects_new_messages_and_keeps_existing_ones(
+    broker: Broker, name: Name
+) -> None:
     spec = QueueSpec(name=name("small"), max_length=5)
     broker.declare([spec])
     accepted, refused = [], {}
@@ -125,7 +127,7 @@ def test_a_full_queue_refuses_and_keeps_what_it_has(broker: Broker, name: Name) 
     assert [one.body for one in broker.peek(spec.name)] == accepted
 
 
-def test_a_full_queue_takes_again_when_there_is_room(broker: Broker, name: Name) -> None:
+def test_full_queue_accepts_again_when_there_is_room(broker: Broker, name: Name) -> None:
     spec = QueueSpec(name=name("small"), max_length=2)
     broker.declare([spec])
     until(lambda: not accepts(broker, spec.name))
@@ -143,7 +145,9 @@ def accepts(broker: Broker, queue: str) -> bool:
     return False
 
 
-def test_publish_soon_tells_as_publish_would(broker: Broker, queue: str, name: Name) -> None:
+def test_publish_soon_reports_the_same_result_as_publish(
+    broker: Broker, queue: str, name: Name
+) -> None:
     lost = outgoing(name("nowhere"))
     good, bad = broker.publish_soon([outgoing(queue)]), broker.publish_soon([lost])
     assert good.result(PATIENCE) is None
@@ -174,7 +178,7 @@ def test_the_same_id_may_be_published_twice(broker: Broker, queue: str) -> None:
     until_ready(broker, queue, 3)
 
 
-def test_what_was_published_outlives_its_connection(
+def test_published_messages_outlive_the_connection(
     connect: Callable[[], Broker], name: Name
 ) -> None:
     first = connect()

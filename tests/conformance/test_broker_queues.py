@@ -31,7 +31,7 @@ def test_declaring_again_changes_nothing(connect: Callable[[], Broker], name: Na
 @pytest.mark.parametrize(
     "change", [{"ttl": 61.0}, {"max_length": 11}, {"dead_letter": "elsewhere"}], ids=str
 )
-def test_other_arguments_are_an_error_with_a_way_out(
+def test_mismatched_arguments_give_an_error_with_a_remedy(
     connect: Callable[[], Broker], name: Name, change: dict[str, object]
 ) -> None:
     first, second = connect(), connect()
@@ -47,7 +47,7 @@ def test_other_arguments_are_an_error_with_a_way_out(
     assert bodies(second, name("q")) == ["0"]
 
 
-def test_one_with_other_arguments_does_not_keep_the_others_away(
+def test_one_mismatched_queue_does_not_block_declaring_others(
     connect: Callable[[], Broker], name: Name
 ) -> None:
     first, second = connect(), connect()
@@ -57,7 +57,7 @@ def test_one_with_other_arguments_does_not_keep_the_others_away(
     assert set(second.depth([name("q"), name("next")])) == {name("q"), name("next")}
 
 
-def test_depth_leaves_out_what_does_not_exist(broker: Broker, queue: str, name: Name) -> None:
+def test_depth_omits_missing_queues(broker: Broker, queue: str, name: Name) -> None:
     publish(broker, queue, 2)
     until_ready(broker, queue, 2)
     found = broker.depth([queue, name("nowhere")])
@@ -65,7 +65,7 @@ def test_depth_leaves_out_what_does_not_exist(broker: Broker, queue: str, name: 
     assert broker.depth([]) == {}
 
 
-def test_queues_lists_what_was_declared(broker: Broker, name: Name) -> None:
+def test_queues_lists_declared_queues(broker: Broker, name: Name) -> None:
     names = [name("b"), name("a")]
     broker.declare([QueueSpec(name=one) for one in names])
     listed = broker.queues()
@@ -89,14 +89,14 @@ def test_peek_keeps_the_order_of_many(broker: Broker, queue: str) -> None:
     assert [bodies(broker, queue) for _ in range(3)] == [expected] * 3
 
 
-def test_peek_takes_a_part(broker: Broker, queue: str) -> None:
+def test_peek_returns_a_subset(broker: Broker, queue: str) -> None:
     publish(broker, queue, 10)
     assert [one.body for one in broker.peek(queue, limit=3, offset=4)] == [b"4", b"5", b"6"]
     assert broker.peek(queue, limit=3, offset=10) == []
     assert len(broker.peek(queue, limit=100)) == 10
 
 
-def test_peek_shows_only_what_is_ready(broker: Broker, queue: str) -> None:
+def test_peek_shows_only_ready_messages(broker: Broker, queue: str) -> None:
     publish(broker, queue, 3)
     with consuming(broker, queue, prefetch=2) as inbox:
         inbox.wait(2)
@@ -104,7 +104,7 @@ def test_peek_shows_only_what_is_ready(broker: Broker, queue: str) -> None:
         assert bodies(broker, queue) == ["2"]
 
 
-def test_purge_removes_what_is_ready_and_nothing_else(broker: Broker, queue: str) -> None:
+def test_purge_removes_only_ready_messages(broker: Broker, queue: str) -> None:
     publish(broker, queue, 5)
     with consuming(broker, queue, prefetch=2) as inbox:
         inbox.wait(2)
@@ -130,7 +130,7 @@ def test_remove_takes_one_of_two_with_the_same_id(broker: Broker, queue: str) ->
     until_ready(broker, queue, 1)
 
 
-def test_move_takes_all_to_the_end_of_the_other(broker: Broker, name: Name) -> None:
+def test_move_appends_all_messages_to_the_target_queue(broker: Broker, name: Name) -> None:
     source, target = name("source"), name("target")
     broker.declare([QueueSpec(name=source), QueueSpec(name=target)])
     publish(broker, target, 1, start=100)
@@ -155,7 +155,7 @@ def test_move_takes_the_first_or_those_named(broker: Broker, name: Name) -> None
     assert broker.move(source, target, ids=[]) == 0
 
 
-def test_moved_messages_are_what_they_were(broker: Broker, name: Name) -> None:
+def test_moved_messages_are_unchanged(broker: Broker, name: Name) -> None:
     source, target = name("source"), name("target")
     broker.declare([QueueSpec(name=source), QueueSpec(name=target)])
     sent = message("x", plug="a-b", attempt=2, reason="timeout", origin="o", extra={"k": "v"})
@@ -178,7 +178,7 @@ def test_move_to_a_full_queue_leaves_the_rest_where_it_is(broker: Broker, name: 
     assert sorted(bodies(broker, source) + bodies(broker, target)) == sorted(map(str, range(250)))
 
 
-def test_a_consumer_gets_what_is_moved_into_its_queue(
+def test_consumer_receives_messages_moved_into_its_queue(
     connect: Callable[[], Broker], name: Name
 ) -> None:
     source, target = name("source"), name("target")
@@ -190,7 +190,7 @@ def test_a_consumer_gets_what_is_moved_into_its_queue(
         inbox.wait(5)
 
 
-def test_unknown_queues_are_told(broker: Broker, queue: str, name: Name) -> None:
+def test_unknown_queues_are_reported(broker: Broker, queue: str, name: Name) -> None:
     nowhere = name("nowhere")
     acts: list[Callable[[], object]] = [
         lambda: broker.peek(nowhere),
@@ -224,7 +224,7 @@ def test_a_queue_is_not_empty_while_a_delivery_is_out(broker: Broker, queue: str
         assert broker.delete(queue) is False
 
 
-def test_a_queue_can_be_deleted_with_what_it_holds(broker: Broker, queue: str) -> None:
+def test_queue_can_be_deleted_with_its_messages(broker: Broker, queue: str) -> None:
     publish(broker, queue, 3)
     assert broker.delete(queue, if_empty=False) is True
     broker.declare([QueueSpec(name=queue)])
@@ -265,7 +265,7 @@ def test_a_queue_deleted_under_its_consumer_comes_back_and_is_reported(
     subscription.close()
 
 
-def test_the_broker_says_what_it_is(broker: Broker) -> None:
+def test_broker_describes_itself(broker: Broker) -> None:
     said = broker.check()
     assert said
     assert "\n" not in said
@@ -279,7 +279,7 @@ def test_a_broker_may_be_closed_twice_and_unused(connect: Callable[[], Broker]) 
     assert set(threading.enumerate()) <= before
 
 
-def test_depth_follows_a_message_through(broker: Broker, queue: str) -> None:
+def test_depth_tracks_a_message_through_its_lifecycle(broker: Broker, queue: str) -> None:
     publish(broker, queue, 2)
     until_ready(broker, queue, 2)
     with consuming(broker, queue) as inbox:

@@ -55,7 +55,7 @@ def done(asked: Message, body: bytes = b"42", content_type: str = "application/j
 
 
 @pytest.mark.parametrize("is_prepared", [False, True])
-def test_an_answer_finds_who_asked(connect: Connect, queue: str, is_prepared: bool) -> None:
+def test_reply_reaches_the_requester(connect: Connect, queue: str, is_prepared: bool) -> None:
     client, worker, ear = connect(), connect(), Ear()
     if is_prepared:
         worker.prepare_replies()
@@ -65,7 +65,7 @@ def test_an_answer_finds_who_asked(connect: Connect, queue: str, is_prepared: bo
     assert (ear.all[0].body, ear.all[0].run_id) == (b"42", asked.run_id)
 
 
-def test_an_answer_to_a_message_of_somebody_else_finds_who_waits(connect: Connect) -> None:
+def test_reply_to_a_message_from_another_sender_reaches_the_waiter(connect: Connect) -> None:
     client, worker, ear = connect(), connect(), Ear()
     client.listen(ear.hear)
     asked = message(reply_to=client.reply_address("shop"))
@@ -74,14 +74,14 @@ def test_an_answer_to_a_message_of_somebody_else_finds_who_waits(connect: Connec
     assert ear.wait(1) == [done(asked)]
 
 
-def test_many_answers_arrive_in_their_order(connect: Connect, queue: str) -> None:
+def test_many_replies_arrive_in_order(connect: Connect, queue: str) -> None:
     client, worker, ear = connect(), connect(), Ear()
     asked = ask(client, worker, queue, ear, count=200)
     worker.tell([reply_message(each, done(each, b"\x00\xff", "image/png")) for each in asked])
     assert ear.wait(200) == [done(each, b"\x00\xff", "image/png") for each in asked]
 
 
-def test_failures_travel_whole_and_large_results_only_as_a_hint(
+def test_failures_are_sent_in_full_and_large_results_only_as_a_hint(
     connect: Connect, queue: str
 ) -> None:
     client, worker, ear = connect(), connect(), Ear()
@@ -95,7 +95,7 @@ def test_failures_travel_whole_and_large_results_only_as_a_hint(
 
 
 @pytest.mark.parametrize("address", ["", "nobody", "amq.rabbitmq.reply-to.gone", "datagram:gone"])
-def test_an_address_that_leads_nowhere_hurts_nobody(
+def test_reply_to_an_unknown_address_is_harmless(
     connect: Connect, queue: str, address: str
 ) -> None:
     client, worker, ear = connect(), connect(), Ear()
@@ -111,7 +111,9 @@ def test_an_address_that_leads_nowhere_hurts_nobody(
     assert done(second) in ear.wait(2)
 
 
-def test_who_closed_hears_nothing_and_keeps_nobody_waiting(connect: Connect, queue: str) -> None:
+def test_closed_listener_receives_nothing_and_blocks_no_sender(
+    connect: Connect, queue: str
+) -> None:
     client, worker, ear = connect(), connect(), Ear()
     (asked,) = ask(client, worker, queue, ear)
     client.close()
@@ -121,13 +123,13 @@ def test_who_closed_hears_nothing_and_keeps_nobody_waiting(connect: Connect, que
     assert ear.all == []
 
 
-def test_a_message_that_is_no_answer_is_none() -> None:
+def test_non_reply_message_is_not_parsed_as_a_reply() -> None:
     assert read_reply(message()) is None
     assert read_reply(message(extra={"flowctl-status": "failed"}, body=b"[1]")) is None
     assert read_reply(message(extra={"flowctl-status": "odd"})) is None
 
 
-def test_an_offered_message_is_delivered_once_if_what_is_left_is_published(
+def test_offered_message_is_delivered_once_if_the_remainder_is_published(
     connect: Connect, queue: str
 ) -> None:
     client, worker = connect(), connect()

@@ -24,7 +24,7 @@ def test_messages_that_an_earlier_release_delayed_arrive_once(
     assert [delivery.message for delivery in inbox.all] == [one.message for one in late]
 
 
-def test_such_a_message_expires_with_its_reason(
+def test_message_delayed_by_an_earlier_release_expires_with_its_reason(
     broker: Broker, broker_url: str, name: Name
 ) -> None:
     spec = QueueSpec(name=name("q"), ttl=0.1, dead_letter=name("q.dead"))
@@ -48,7 +48,7 @@ def test_an_expired_message_goes_to_the_dead_letters(broker: Broker, name: Name)
     assert {(one.reason, one.origin) for one in dead} == {("expired", spec.name)}
 
 
-def test_what_is_taken_in_time_does_not_expire(broker: Broker, name: Name) -> None:
+def test_message_consumed_in_time_does_not_expire(broker: Broker, name: Name) -> None:
     spec = QueueSpec(name=name("q"), ttl=2.0, dead_letter=name("q.dead"))
     watch = QueueSpec(name=name("watch"), ttl=2.0, dead_letter=name("watch.dead"))
     broker.declare([QueueSpec(name=one.dead_letter) for one in (spec, watch)] + [spec, watch])

@@ -30,7 +30,7 @@ def names(control: Control) -> set[str]:
     return {item.name for item in recipes.present(control, "shop")[0].processors}
 
 
-def test_all_of_it_or_nothing(control: Control, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_drafted_renames_are_atomic(control: Control, monkeypatch: pytest.MonkeyPatch) -> None:
     before = recipes.present(control, "shop")[0]
     draft = drafted.begin(*recipes.present(control, "shop"))
     draft = drafted.renamed(draft, "store", "depot", "rename store to depot")

@@ -110,7 +110,7 @@ def test_a_deployment_that_is_idle_again_is_reported_again(
             inbox.wait(1)
 
 
-def test_what_is_not_watched_any_more_is_left_to_others(
+def test_unwatched_queue_is_left_to_other_consumers(
     agent: Agent, broker: Broker, name: Name
 ) -> None:
     broker.declare([QueueSpec(name=name("a")), QueueSpec(name=name("b"))])

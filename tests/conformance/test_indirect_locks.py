@@ -117,7 +117,9 @@ def test_a_lock_protects_calls_under_former_names(ana: Control, bo: Control) -> 
     assert call_changes.delete(ana, CallFilter(text="before")) == 1
 
 
-def test_calls_of_the_next_processor_of_a_name_are_not_locked(ana: Control, bo: Control) -> None:
+def test_lock_does_not_apply_to_a_new_processor_with_the_former_name(
+    ana: Control, bo: Control
+) -> None:
     renaming.rename_processor(ana, "shop/parse", "read")
     locks.lock(ana, "processor", "shop/read")
     spec = ana.store.flows.spec("shop")

@@ -118,7 +118,7 @@ CHANGES: dict[str, Callable[[Control], object]] = {
 
 
 @pytest.mark.parametrize("kind", ["processor", "network"])
-def test_only_the_person_who_locked_may_change(people: People, kind: str) -> None:
+def test_only_the_lock_holder_may_change_the_processor(people: People, kind: str) -> None:
     locks.lock(people.ana, kind, "parse" if kind == "processor" else "shop", "month end")
     before, entries = state_of(people.daemon), len(people.daemon.store.journal.entries())
     refused = {
@@ -213,7 +213,7 @@ def test_lock_and_unlock_are_in_the_history_and_can_be_undone(people: People) ->
     assert lock_of(people) == held
 
 
-def test_unlock_with_force_returns_whose_lock_it_was(people: People) -> None:
+def test_forced_unlock_returns_the_lock_holder(people: People) -> None:
     made = locks.lock(people.ana, "processor", "parse", "month\nend")
     assert made.reason == "month end"
     assert locks.unlock(people.ben, "processor", "parse", force=True) == made
@@ -243,7 +243,7 @@ def test_why_explains_the_lock(people: People) -> None:
     assert reasons[-1].remedy == "flowctl unlock network shop"
 
 
-def test_accounts_that_administer_flowctl_may_change_what_others_locked(
+def test_administrator_accounts_may_change_locked_processors(
     shared_postgres: PostgresServer, tmp_path: Path
 ) -> None:
     team = Team(shared_postgres)

@@ -30,7 +30,7 @@ def waiting(store: Store) -> dict[str, int]:
     return {pile.socket: pile.count for pile in store.traffic.joins.piles()}
 
 
-def test_values_in_joins_follow_for_each_role_that_may(team: Team) -> None:
+def test_join_values_follow_a_rename_for_each_permitted_role(team: Team) -> None:
     stores.apply(team.owner, stores.shop())
     slot = Slot(socket="shop.store.save", key="", argument="left", message=stores.message("m"))
     call = stores.call("m", socket="store.save", status=CallStatus.WAITING, finished_at=None)

@@ -170,7 +170,7 @@ JOINED = structs.replace(
 """A network with a join of all plugs, whose values are matched by the names of these plugs."""
 
 
-def test_values_that_wait_for_all_plugs_follow_a_new_name_of_their_source(control: Control) -> None:
+def test_values_waiting_for_all_plugs_follow_a_renamed_source(control: Control) -> None:
     apply(control.store, JOINED)
     before, name = networks(control), "vat-rate.find-sum.add"
     value = message("value", plug=name)

@@ -161,7 +161,7 @@ def test_a_plug_that_gathers_the_values_of_a_copy_stays_as_declared(control: Con
     assert control.store.revision() == revision
 
 
-def test_a_draft_renames_the_processor_that_stands_for_a_network(control: Control) -> None:
+def test_draft_renames_an_embedded_network_processor(control: Control) -> None:
     """It also renames a processor that sends to it; a message waits in every queue."""
     plug = PlugSpec(source="ask.size", target="stats.many")
     processors = (processor("ask", "size"), *SHOP.processors)

@@ -27,7 +27,7 @@ def test_a_resumed_agent_keeps_its_deployments(store: Store) -> None:
     assert statuses(store) == ["running -> draining", "draining -> running"]
 
 
-def test_an_agent_that_ends_goes_on_draining_when_it_is_resumed(store: Store) -> None:
+def test_exiting_agent_keeps_draining_when_resumed(store: Store) -> None:
     beat(store, "host")
     beat(store, "host", status=AgentStatus.DRAINING)
     store.fleet.request_agent("host", Desired.PAUSED)
@@ -37,7 +37,7 @@ def test_an_agent_that_ends_goes_on_draining_when_it_is_resumed(store: Store) ->
     assert beat(store, "host", status=AgentStatus.DRAINING).status is AgentStatus.DRAINING
 
 
-def test_an_agent_that_stops_is_not_called_draining(store: Store) -> None:
+def test_stopping_agent_is_not_shown_as_draining(store: Store) -> None:
     beat(store, "host")
     store.fleet.request_agent("host", Desired.PAUSED)
     assert beat(store, "host", status=AgentStatus.STOPPED).status is AgentStatus.STOPPED

@@ -27,7 +27,7 @@ def test_an_alert_is_raised_once_and_cleared_once(store: Store) -> None:
     ]
 
 
-def test_the_rules_are_as_they_were_written_last(store: Store) -> None:
+def test_last_written_rules_are_returned(store: Store) -> None:
     assert store.alerts.rulebook() == ""
     store.alerts.write("[a]\n")
     store.alerts.write('[b]\nabove = "ü"\n')

@@ -86,7 +86,7 @@ def test_nothing_is_kept_after_a_backup(store: Store) -> None:
         store.sent_messages.forget_sent("ben")
 
 
-def test_what_daemons_held_is_free_after_a_restoration(
+def test_restore_releases_leases_and_claims_of_daemons(
     store: Store, spool: MessageSpool, other: Store
 ) -> None:
     held = stores.message("long")

@@ -14,7 +14,7 @@ COUNT = 17
 
 
 @pytest.mark.parametrize("limit", [1, 5, COUNT, COUNT + 1])
-def test_pages_are_parts_of_the_whole(store: Store, limit: int) -> None:
+def test_pages_add_up_to_the_full_listing(store: Store, limit: int) -> None:
     store.traffic.recorder.commit(
         [
             finished(

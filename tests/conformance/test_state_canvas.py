@@ -72,7 +72,7 @@ def rows(store: Store) -> dict[str, int]:
 
 
 @pytest.mark.parametrize("name", TREES)
-def test_a_canvas_comes_to_what_plain_functions_would(store: Store, name: str) -> None:
+def test_canvas_result_equals_that_of_plain_functions(store: Store, name: str) -> None:
     ran = play(store, launched(TREES[name], 5), seed=1)
     assert value_of(store) == expected(TREES[name], 5)
     assert max(Counter(ran).values(), default=1) == 1
@@ -92,7 +92,7 @@ def test_the_tree_of_calls_is_the_tree_of_patterns(store: Store) -> None:
     assert calls[CallId("root")].outputs == 2
 
 
-def test_who_launches_twice_launches_once(store: Store) -> None:
+def test_duplicate_launch_starts_one_canvas(store: Store) -> None:
     first = starts(store, NESTED)
     again = starts(store, NESTED)
     assert [each.message.id for each in first] == [each.message.id for each in again]
@@ -116,7 +116,7 @@ def test_a_canvas_that_ended_does_not_begin_again(store: Store) -> None:
     assert value_of(store) == ["a", 5]
 
 
-def test_a_lost_answer_is_given_again(store: Store) -> None:
+def test_repeated_commit_returns_the_same_response(store: Store) -> None:
     """The same batch commits twice where the answer of the first commit was lost."""
     (first,) = starts(store, pipeline(step("a.mark"), step("b.mark")))
     item = done(first)
@@ -128,7 +128,7 @@ def test_a_lost_answer_is_given_again(store: Store) -> None:
     assert value_of(store) == ["b", ["a", 5]]
 
 
-def test_what_a_step_sends_itself_is_not_sent_twice(store: Store) -> None:
+def test_retries_and_dead_letters_of_a_step_are_not_sent_twice(store: Store) -> None:
     """A retry and a dead letter are outputs of the step, which its worker sends anyway."""
     (first,) = starts(store, pipeline(step("a.mark")))
     again = done(first, status=CallStatus.RETRYING)
@@ -142,7 +142,7 @@ def test_what_a_step_sends_itself_is_not_sent_twice(store: Store) -> None:
     assert conclude(store, dead) == []
 
 
-def test_a_wide_funnel_whose_branches_end_at_the_same_time(store: Store) -> None:
+def test_wide_funnel_handles_branches_that_end_simultaneously(store: Store) -> None:
     branches = starts(store, funnel(*[step("a.mark")] * 60, final=step("d.size")))
     turns = count()
 
@@ -156,7 +156,7 @@ def test_a_wide_funnel_whose_branches_end_at_the_same_time(store: Store) -> None
     assert value_of(store) == len(json.dumps([["a", 5]] * 60))
 
 
-def test_a_branch_that_fails_fails_the_canvas_and_says_which(store: Store) -> None:
+def test_failed_branch_fails_the_canvas_and_is_named(store: Store) -> None:
     good, bad = starts(store, parallel(step("a.mark"), pipeline(step("b.mark"), step("b.mark"))))
     conclude(store, broken(bad))
     root = store.traffic.calls.get("root")
@@ -169,7 +169,7 @@ def test_a_branch_that_fails_fails_the_canvas_and_says_which(store: Store) -> No
     assert store.traffic.calls.run_count("run").is_quiet(1)
 
 
-def test_a_branch_that_is_sent_again_lets_the_canvas_end_well(store: Store) -> None:
+def test_retried_branch_lets_the_canvas_succeed(store: Store) -> None:
     tree = parallel(step("a.mark"), step("b.mark"), step("d.size"))
     good, bad, worse = starts(store, tree)
     conclude(store, broken(bad), broken(worse))
@@ -185,7 +185,7 @@ def test_a_branch_that_is_sent_again_lets_the_canvas_end_well(store: Store) -> N
     assert set(rows(store).values()) == {0}
 
 
-def test_the_patterns_around_a_failure_wait_for_nothing_until_it_is_sent_again(
+def test_patterns_around_a_failure_stop_waiting_until_it_is_retried(
     store: Store,
 ) -> None:
     pair = parallel(step("a.mark"), pipeline(step("b.mark")))
@@ -211,7 +211,7 @@ def test_the_patterns_around_a_failure_wait_for_nothing_until_it_is_sent_again(
     assert {each.status for each in store.traffic.calls.run("run")} == {CallStatus.FINISHED}
 
 
-def test_a_result_that_no_message_can_carry_fails_the_canvas(store: Store) -> None:
+def test_unsendable_result_fails_the_canvas(store: Store) -> None:
     (first,) = starts(store, pipeline(step("a.mark"), step("b.mark")))
     large = done(first)
     large.result = Value(b'"' + b"x" * MAX_SENT + b'"')
@@ -222,7 +222,7 @@ def test_a_result_that_no_message_can_carry_fails_the_canvas(store: Store) -> No
     assert "pipeline[1] (b.mark): its input cannot be sent" in root.failure.message
 
 
-def test_what_comes_out_too_large_for_a_plug_fails_the_canvas_and_that_is_sent_on(
+def test_oversized_result_fails_the_canvas_and_the_failure_is_forwarded(
     store: Store,
 ) -> None:
     (first,) = starts(store, pipeline(step("a.mark")), exit="shop.flow.complete")
@@ -244,7 +244,7 @@ def test_a_branch_that_was_sent_again_may_fail_again(store: Store) -> None:
     assert value_of(store) == [["a", 5]]
 
 
-def test_a_failure_that_is_kept_stands_in_the_place_of_its_branch(store: Store) -> None:
+def test_kept_failure_replaces_the_result_of_its_branch(store: Store) -> None:
     inner = pipeline(step("b.mark"), parallel(step("b.mark"), step("d.size")))
     tree = pipeline(parallel(step("a.mark"), inner, keep=True), step("c.list"))
     good, first = starts(store, tree)
@@ -261,7 +261,7 @@ def test_a_failure_that_is_kept_stands_in_the_place_of_its_branch(store: Store) 
     assert calls == []
 
 
-def test_what_is_no_list_cannot_be_cut(store: Store) -> None:
+def test_non_list_value_cannot_be_split(store: Store) -> None:
     assert starts(store, segment(step(), 2), {"no": "list"}) == []
     root = store.traffic.calls.get("root")
     assert root.failure
@@ -269,7 +269,7 @@ def test_what_is_no_list_cannot_be_cut(store: Store) -> None:
     assert root.failure.message == "only a list can be divided into chunks"
 
 
-def test_cancelling_ends_a_canvas_and_says_so_to_the_workers(store: Store) -> None:
+def test_cancelling_ends_a_canvas_and_notifies_workers(store: Store) -> None:
     _, waits = starts(store, parallel(pipeline(step("a.mark")), step("b.mark")))
     assert store.traffic.cancels.cancel_canvas(CallId("root"))
     assert not store.traffic.cancels.cancel_canvas(CallId("root"))
@@ -279,7 +279,7 @@ def test_cancelling_ends_a_canvas_and_says_so_to_the_workers(store: Store) -> No
     assert store.traffic.calls.get("root").status is CallStatus.CANCELLED
 
 
-def test_a_step_that_is_cancelled_by_itself_fails_the_canvas(store: Store) -> None:
+def test_individually_cancelled_step_fails_the_canvas(store: Store) -> None:
     one, _ = starts(store, parallel(step("a.mark"), step("b.mark")))
     assert conclude(store, cancelled(one)) == []
     root = store.traffic.calls.get("root")
@@ -288,7 +288,7 @@ def test_a_step_that_is_cancelled_by_itself_fails_the_canvas(store: Store) -> No
     assert root.failure.message == "parallel[0] (a.mark): a person cancelled it"
 
 
-def test_a_canvas_that_is_a_step_tells_the_outer_one_that_it_was_cancelled(store: Store) -> None:
+def test_nested_canvas_reports_its_cancellation_to_the_outer_one(store: Store) -> None:
     starts(store, pipeline(step("a.mark")), exit="shop.flow.complete", outer="up:3")
     assert store.traffic.cancels.cancel_canvas(CallId("root"))
     unsent = store.traffic.outbox.unsent(datetime.max.replace(tzinfo=UTC), 10)
@@ -313,21 +313,21 @@ def test_canvases_within_a_canvas_end_with_it(store: Store) -> None:
     assert [row["id"] for row in store.dump()["canvas"]] == ["other"]
 
 
-def test_a_canvas_in_a_recipe_sends_on_what_it_came_to(store: Store) -> None:
+def test_recipe_canvas_forwards_its_result(store: Store) -> None:
     (first,) = starts(store, pipeline(step("a.mark")), exit="shop.flow.complete", outer="up:3")
     (end,) = conclude(store, done(first))
     assert (end.queue, json.loads(end.message.body)) == ("shop.flow.complete", ["a", 5])
     assert (end.message.canvas, end.message.parent) == ("up:3", "root")
 
 
-def test_a_canvas_in_a_recipe_tells_of_its_failure_once(store: Store) -> None:
+def test_recipe_canvas_reports_its_failure_once(store: Store) -> None:
     one, two = starts(store, parallel(step(), step()), exit="shop.flow.complete")
     (end,) = conclude(store, broken(one))
     assert json.loads(end.message.body)["message"] == "parallel[0] (a.mark): bad row"
     assert conclude(store, broken(two)) == []
 
 
-def test_what_is_left_of_a_failed_canvas_goes_with_its_record(store: Store) -> None:
+def test_state_of_a_failed_canvas_is_deleted_with_its_record(store: Store) -> None:
     (bad,) = starts(store, pipeline(pipeline(step("a.mark"))))
     conclude(store, broken(bad))
     store.traffic.calls.delete(CallFilter(run_id="run"))
@@ -335,7 +335,7 @@ def test_what_is_left_of_a_failed_canvas_goes_with_its_record(store: Store) -> N
     assert set(rows(store).values()) == {0}
 
 
-def test_the_lock_is_the_canvas(store: Store) -> None:
+def test_many_canvases_advance_in_one_batch(store: Store) -> None:
     """Many canvases in one batch move on together."""
     trees = {
         f"root{n}": funnel(step("a.mark"), step("b.mark"), final=step("c.list")) for n in "xyz"

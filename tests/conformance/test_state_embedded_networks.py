@@ -90,7 +90,7 @@ def test_scaling_a_copy_changes_no_other_network(used: Store) -> None:
     assert cpus() == [2, 2, 2]
 
 
-def test_a_used_network_keeps_what_others_need(used: Store) -> None:
+def test_changes_that_break_users_of_a_network_are_rejected(used: Store) -> None:
     with pytest.raises(Refused, match=r"bazaar uses network billing: .* no open socket .*charge"):
         apply(used, structs.replace(billing(), processors=(processor("book", "write"),), plugs=()))
     assert used.flows.spec("billing") == billing()

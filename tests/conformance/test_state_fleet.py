@@ -52,7 +52,7 @@ def worker(deployment: str = "d1", **fields: Any) -> WorkerBeat:
     return WorkerBeat(**values | fields)
 
 
-def test_a_beat_makes_agent_and_node_once(store: Store) -> None:
+def test_heartbeat_creates_agent_and_node_once(store: Store) -> None:
     first = beat(store, "host")
     again = beat(store, "host", sentence="busy", cpus=2)
     assert again.id == first.id
@@ -64,7 +64,7 @@ def test_a_beat_makes_agent_and_node_once(store: Store) -> None:
     assert [event.action for event in store.events.list(kind="agent")] == ["registered"]
 
 
-def test_a_change_of_an_agents_status_is_told(store: Store) -> None:
+def test_agent_status_change_emits_an_event(store: Store) -> None:
     beat(store, "host")
     beat(store, "host", status=AgentStatus.DRAINING)
     store.fleet.mark_agents(["host", "none"], AgentStatus.LOST, term=None)
@@ -83,7 +83,7 @@ def test_a_recipe_bounds_what_an_agent_offers(store: Store) -> None:
     assert store.fleet.agent("host").requested_status is Desired.RUNNING
 
 
-def test_agents_can_be_asked(store: Store) -> None:
+def test_agents_accept_state_requests(store: Store) -> None:
     beat(store, "host")
     revision = store.revision()
     assert store.fleet.request_agent("host", Desired.PAUSED).requested_status is Desired.PAUSED
@@ -94,7 +94,7 @@ def test_agents_can_be_asked(store: Store) -> None:
         store.fleet.request_agent("hots", Desired.PAUSED)
 
 
-def test_an_agent_that_is_gone_can_be_forgotten(store: Store) -> None:
+def test_gone_agent_can_be_removed(store: Store) -> None:
     apply(store, shop())
     beat(store, "host")
     store.fleet.place([create("d1")], term=None)
@@ -139,7 +139,7 @@ def test_many_agents_are_lost_in_as_few_statements_as_one(
     assert told.count("pending -> lost: agent h8 is lost") == 3
 
 
-def test_steps_are_taken_where_they_fit(store: Store) -> None:
+def test_valid_placement_steps_are_applied(store: Store) -> None:
     apply(store, shop())
     beat(store, "host", cpus=4)
     revision = store.revision()
@@ -157,7 +157,7 @@ def test_steps_are_taken_where_they_fit(store: Store) -> None:
     assert [d.cpus for d in store.fleet.deployments(agent="host")] == [1, 3]
 
 
-def test_steps_that_make_no_sense_any_more_are_rejected(store: Store) -> None:
+def test_stale_placement_steps_are_rejected(store: Store) -> None:
     apply(store, shop())
     beat(store, "host")
     beat(store, "tired", status=AgentStatus.DRAINING)
@@ -193,7 +193,7 @@ def test_steps_that_make_no_sense_any_more_are_rejected(store: Store) -> None:
     assert store.revision() == revision
 
 
-def test_a_new_deployment_is_wanted_as_its_processor_is(store: Store) -> None:
+def test_new_deployment_inherits_the_desired_state_of_its_processor(store: Store) -> None:
     apply(store, shop())
     beat(store, "host")
     store.flows.request("shop", "parse", Desired.PAUSED)
@@ -201,7 +201,7 @@ def test_a_new_deployment_is_wanted_as_its_processor_is(store: Store) -> None:
     assert store.fleet.deployment("d1").requested_status is Desired.PAUSED
 
 
-def test_a_retired_deployment_keeps_its_cpus_until_it_is_finished(store: Store) -> None:
+def test_retired_deployment_keeps_its_slots_until_finished(store: Store) -> None:
     apply(store, shop())
     beat(store, "host", cpus=2)
     store.fleet.place([create("d1", cpus=2)], term=None)
@@ -213,7 +213,7 @@ def test_a_retired_deployment_keeps_its_cpus_until_it_is_finished(store: Store) 
     assert store.fleet.place([create("d2", cpus=2)], term=None) == []
 
 
-def test_nothing_finishes_what_is_wanted(store: Store) -> None:
+def test_desired_deployment_cannot_be_finished(store: Store) -> None:
     apply(store, shop())
     beat(store, "host")
     store.fleet.place([create("d1")], term=None)
@@ -221,7 +221,7 @@ def test_nothing_finishes_what_is_wanted(store: Store) -> None:
     assert store.fleet.deployment("d1").requested_status is Desired.RUNNING
 
 
-def test_deployments_of_a_lost_agent_go_at_once(store: Store) -> None:
+def test_deployments_of_a_lost_agent_are_removed_immediately(store: Store) -> None:
     apply(store, shop())
     beat(store, "host", cpus=2)
     store.fleet.place([create("d1", cpus=2)], term=None)
@@ -243,7 +243,7 @@ def test_only_the_leader_places(store: Store) -> None:
     assert len(store.fleet.deployments()) == 1
 
 
-def test_many_planners_never_overfill(store: Store, state_url: str) -> None:
+def test_concurrent_planners_never_overcommit(store: Store, state_url: str) -> None:
     apply(store, shop())
     for name in ("a", "b", "c"):
         beat(store, name, cpus=5)
@@ -270,7 +270,7 @@ def test_many_planners_never_overfill(store: Store, state_url: str) -> None:
     assert rejected
 
 
-def test_reports_are_told_once(store: Store) -> None:
+def test_reports_emit_one_event(store: Store) -> None:
     apply(store, shop())
     beat(store, "host")
     store.fleet.place([create("d1")], term=None)
@@ -282,7 +282,7 @@ def test_reports_are_told_once(store: Store) -> None:
     assert store.fleet.deployment("d1").reason == "no module"
 
 
-def test_a_worker_is_the_one_of_its_deployment(store: Store) -> None:
+def test_each_deployment_has_one_worker(store: Store) -> None:
     apply(store, shop())
     beat(store, "host")
     store.fleet.place([create("d1"), create("d2")], term=None)
@@ -299,7 +299,7 @@ def test_a_worker_is_the_one_of_its_deployment(store: Store) -> None:
     assert store.fleet.workers() == []
 
 
-def test_a_kill_is_meant_for_one_process_and_is_over_with_it(store: Store) -> None:
+def test_kill_request_applies_to_one_process_only(store: Store) -> None:
     apply(store, shop())
     beat(store, "host")
     store.fleet.place([create("d1"), create("d2")], term=None)
@@ -325,7 +325,7 @@ def test_a_kill_is_meant_for_one_process_and_is_over_with_it(store: Store) -> No
         store.fleet.kill_worker("nobody")
 
 
-def test_an_assignment_holds_what_a_host_needs(store: Store) -> None:
+def test_assignment_contains_everything_a_host_needs(store: Store) -> None:
     wide = shop(
         processors=(*shop().processors, processor("alert", "send")),
         plugs=(
@@ -354,7 +354,7 @@ def test_an_assignment_holds_what_a_host_needs(store: Store) -> None:
     assert store.fleet.assignments("nobody") == []
 
 
-def test_a_snapshot_is_the_whole_fleet(store: Store) -> None:
+def test_snapshot_contains_the_whole_fleet(store: Store) -> None:
     apply(store, shop(strategy="EFFICIENT"))
     beat(store, "host")
     store.fleet.place([create("d1")], term=None)

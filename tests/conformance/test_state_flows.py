@@ -36,12 +36,12 @@ def full() -> NetworkSpec:
     )
 
 
-def test_what_was_applied_comes_back(store: Store) -> None:
+def test_applied_network_round_trips(store: Store) -> None:
     apply(store, full())
     assert store.flows.spec("shop") == full()
 
 
-def test_apply_tells_every_change(store: Store) -> None:
+def test_apply_emits_an_event_for_every_change(store: Store) -> None:
     apply(store, shop())
     told = [(e.kind, e.object, e.action) for e in store.events.list()]
     assert told == [
@@ -74,19 +74,19 @@ def test_a_stale_plan_is_refused_and_leaves_nothing(store: Store) -> None:
     assert store.dump() == before
 
 
-def test_a_network_is_new_only_once(store: Store) -> None:
+def test_network_can_be_created_only_once(store: Store) -> None:
     changes = diff(None, shop())
     store.flows.apply(changes, expect=None)
     with pytest.raises(Conflict, match="was created meanwhile"):
         store.flows.apply(changes, expect=None)
 
 
-def test_a_plan_for_a_network_that_went_is_refused(store: Store) -> None:
+def test_plan_for_a_deleted_network_is_rejected(store: Store) -> None:
     with pytest.raises(Conflict, match="was deleted"):
         store.flows.apply(diff(shop(), shop(strategy="EFFICIENT")), expect=None)
 
 
-def test_a_change_that_breaks_in_the_middle_is_undone(store: Store) -> None:
+def test_partly_failed_change_is_rolled_back(store: Store) -> None:
     apply(store, shop())
     before = store.dump()
     changes = diff(shop(), shop(processors=(*shop().processors, processor("late", "in"))))
@@ -96,7 +96,7 @@ def test_a_change_that_breaks_in_the_middle_is_undone(store: Store) -> None:
     assert store.dump() == before
 
 
-def test_the_revision_grows_with_what_is_wanted_and_not_with_what_is(store: Store) -> None:
+def test_revision_increases_with_desired_state_not_observed_state(store: Store) -> None:
     numbers = [store.revision()]
     apply(store, shop())
     numbers.append(store.revision())
@@ -112,7 +112,7 @@ def test_the_revision_grows_with_what_is_wanted_and_not_with_what_is(store: Stor
     assert store.revision() == numbers[-1]
 
 
-def test_two_appliers_one_wins(store: Store) -> None:
+def test_one_of_two_concurrent_applies_wins(store: Store) -> None:
     network = apply(store, shop())
     outcomes: list[str] = []
     start = threading.Barrier(4)
@@ -145,7 +145,7 @@ def test_processors_are_found_by_name(store: Store) -> None:
         store.flows.processor("parse", "other")
 
 
-def test_a_name_in_several_networks_must_be_told_apart(store: Store) -> None:
+def test_name_in_several_networks_must_be_qualified(store: Store) -> None:
     apply(store, shop())
     apply(store, shop(name="stock"))
     with pytest.raises(InvalidInput, match="several networks: shop, stock") as caught:
@@ -160,7 +160,7 @@ def test_a_name_in_several_networks_must_be_told_apart(store: Store) -> None:
     assert len(store.flows.plugs()) == 2
 
 
-def test_a_topology_is_whole(store: Store) -> None:
+def test_topology_is_complete(store: Store) -> None:
     apply(store, full())
     seen = store.flows.topology("shop")
     assert seen.network.strategy == "EFFICIENT"
@@ -169,7 +169,7 @@ def test_a_topology_is_whole(store: Store) -> None:
     assert [plug.spec.target for plug in seen.plugs] == ["store.save"]
 
 
-def test_generation_grows_only_with_what_executors_hold(store: Store) -> None:
+def test_generation_increases_only_when_executor_settings_change(store: Store) -> None:
     apply(store, shop())
 
     def generation() -> int:
@@ -189,7 +189,7 @@ def test_generation_grows_only_with_what_executors_hold(store: Store) -> None:
         assert store.flows.rewrite("shop", "parse", spec, receipt=None).generation == number
 
 
-def test_a_rewrite_needs_the_receipt_that_it_read(store: Store) -> None:
+def test_rewrite_requires_the_receipt_it_read(store: Store) -> None:
     apply(store, shop())
     read = store.flows.processor("parse")
     wider = structs.replace(read.spec, cpus=4)
@@ -242,7 +242,7 @@ def test_a_request_that_is_not_legal_is_refused(store: Store) -> None:
         store.flows.restart("shop", "parse")
 
 
-def test_a_removed_processor_goes_with_its_last_deployment(store: Store) -> None:
+def test_removed_processor_is_deleted_with_its_last_deployment(store: Store) -> None:
     apply(store, full())
     beat(store, "host")
     store.flows.request("shop", "parse", Desired.REMOVED)
@@ -256,7 +256,7 @@ def test_a_removed_processor_goes_with_its_last_deployment(store: Store) -> None
     assert store.flows.processors() == []
 
 
-def test_disabled_is_stopped_and_back(store: Store) -> None:
+def test_disabling_stops_a_processor_and_enabling_restores_it(store: Store) -> None:
     off = shop(processors=(processor("parse", "rows", "tick", enabled=False), shop().processors[1]))
     apply(store, off)
     assert store.flows.processor("parse").requested_status is Desired.STOPPED
@@ -272,7 +272,7 @@ def test_restarts_are_counted(store: Store) -> None:
     assert store.flows.processor("store").restarts == 0
 
 
-def test_tasks_hang_on_their_sockets_and_keep_their_overrides(store: Store) -> None:
+def test_tasks_belong_to_their_sockets_and_keep_their_overrides(store: Store) -> None:
     apply(store, shop())
     arguments = (Argument(name="row", position=0, kind="POSITIONAL_OR_KEYWORD"),)
     task = Task(name="rows", processor="parse", module="shop.work", arguments=arguments, source="s")
@@ -290,7 +290,7 @@ def test_tasks_hang_on_their_sockets_and_keep_their_overrides(store: Store) -> N
     store.flows.save_tasks("shop", "none", [task])
 
 
-def test_settling_writes_events_only_for_a_change_of_status(store: Store) -> None:
+def test_status_update_writes_events_only_on_change(store: Store) -> None:
     apply(store, shop())
     receipt = store.flows.processor("parse").receipt
     last = store.events.list()[-1].id
@@ -333,7 +333,7 @@ def test_pinned_deployments_follow_the_recipe(store: Store) -> None:
     assert store.fleet.deployments() == []
 
 
-def test_a_removed_pin_on_a_living_host_is_finished_by_it(store: Store) -> None:
+def test_live_host_finishes_its_removed_pinned_deployment(store: Store) -> None:
     apply(store, full())
     beat(store, "host")
     apply(store, structs.replace(full(), deployments=()))
@@ -368,7 +368,7 @@ def test_deleting_a_network_leaves_no_orphan(store: Store) -> None:
     assert {row["network"] for row in left["event"]} == {"stock", ""}
 
 
-def test_removing_a_processor_takes_its_plugs_along(store: Store) -> None:
+def test_removing_a_processor_removes_its_plugs(store: Store) -> None:
     apply(store, full())
     only = shop(processors=(shop().processors[1],), plugs=())
     apply(store, only)
@@ -386,7 +386,7 @@ def test_a_plug_with_a_name_and_all_its_fields(store: Store) -> None:
     assert store.flows.plug("fast").spec == moved
 
 
-def test_writes_reach_exactly_the_one_that_is_meant(store: Store) -> None:
+def test_writes_affect_only_the_target_object(store: Store) -> None:
     apply(store, shop())
     other = shop(name="stock", processors=(processor("parse", "rows"),), plugs=())
     apply(store, other)

@@ -64,12 +64,12 @@ def test_values_come_in_the_order_of_the_signature_then_the_others(store: Store)
     assert arrive(store, "a1", "a", "a", "b") == ["a1", "b1", "x"]
 
 
-def test_without_needs_a_value_fires_at_once(store: Store) -> None:
+def test_value_fires_immediately_without_required_arguments(store: Store) -> None:
     assert arrive(store, "x", "extra") == ["x"]
     assert status(store, "x") is CallStatus.RECEIVED
 
 
-def test_keys_and_sockets_are_apart(store: Store) -> None:
+def test_keys_and_sockets_are_joined_separately(store: Store) -> None:
     needs = ("left", "right")
     assert arrive(store, "l1", "left", *needs, key="run1") is None
     assert arrive(store, "r1", "right", *needs, key="run2") is None
@@ -77,7 +77,7 @@ def test_keys_and_sockets_are_apart(store: Store) -> None:
     assert arrive(store, "r3", "right", *needs, key="run1") == ["l1", "r3"]
 
 
-def test_a_repeat_gets_the_same_answer(store: Store) -> None:
+def test_repeated_value_gets_the_same_result(store: Store) -> None:
     needs = ("left", "right")
     for _ in range(2):
         assert arrive(store, "l1", "left", *needs) is None
@@ -158,7 +158,7 @@ def test_a_batch_may_complete_itself(store: Store) -> None:
     assert [slot.message.body for slot in answers["r1"] or ()] == [b"l1", b"r1"]
 
 
-def test_a_socket_that_goes_takes_its_values_along(store: Store) -> None:
+def test_deleting_a_socket_deletes_its_join_values(store: Store) -> None:
     apply(store, shop())
     arrive(store, "l1", "left", "left", "right")
     arrive(store, "g1", "0", mode="gather", total=3, key="s")
@@ -264,7 +264,9 @@ _STEPS = st.lists(
     suppress_health_check=[HealthCheck.function_scoped_fixture],
 )
 @given(steps=_STEPS)
-def test_joins_do_as_the_model(store: Store, mode: str, steps: list[tuple[str, int]]) -> None:
+def test_joins_match_the_reference_model(
+    store: Store, mode: str, steps: list[tuple[str, int]]
+) -> None:
     empty(store)
     needs = ("b", "a")
     model = Model(mode, needs)
@@ -299,7 +301,7 @@ _BATCHES = st.lists(
     suppress_health_check=[HealthCheck.function_scoped_fixture],
 )
 @given(batches=_BATCHES)
-def test_a_batch_does_as_its_values_one_by_one(
+def test_batch_behaves_like_individual_values(
     store: Store, mode: str, batches: list[list[tuple[int, str]]]
 ) -> None:
     empty(store)
@@ -331,7 +333,7 @@ def test_a_replaced_call_keeps_its_record(store: Store) -> None:
     assert store.traffic.recorder.known([CallId("l1")]) == {}
 
 
-def test_what_waits_is_counted_by_argument(store: Store) -> None:
+def test_waiting_values_are_counted_by_argument(store: Store) -> None:
     needs = ("left", "right")
     for id_ in ("l1", "l2"):
         arrive(store, id_, "left", *needs)
@@ -346,7 +348,7 @@ def test_what_waits_is_counted_by_argument(store: Store) -> None:
     assert [slot.message.id for slot in store.traffic.joins.held(SOCKET, "", limit=1)] == ["l1"]
 
 
-def test_values_of_a_cancelled_run_meet_nobody(store: Store) -> None:
+def test_values_of_a_cancelled_run_are_not_joined(store: Store) -> None:
     needs = ("left", "right")
     assert arrive(store, "l1", "left", *needs) is None
     assert arrive(store, "0", "0", mode="gather", key="run:c", total=2) is None

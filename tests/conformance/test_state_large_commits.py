@@ -60,7 +60,7 @@ def recorded(store: Store, batch: Sequence[Finished]) -> list[Any]:
     [alike(), varied(), [finished("c", result=bytes(range(256)) * (MANY_BYTES // 256))]],
     ids=["alike", "varied", "large result"],
 )
-def test_it_records_what_small_commits_record(
+def test_large_commit_records_the_same_as_small_commits(
     store: Store, batch: list[Finished], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert store.traffic.recorder.commit(batch).won == {each.call.id for each in batch}
@@ -93,13 +93,13 @@ def test_the_first_writer_of_a_call_wins(
     assert store.traffic.calls.result("c007").body == b"7"
 
 
-def test_it_closes_running_calls(store: Store) -> None:
+def test_large_commit_closes_running_calls(store: Store) -> None:
     store.traffic.recorder.begin([call("c007", status=CallStatus.RUNNING, finished_at=None)])
     assert len(store.traffic.recorder.commit(alike()).won) == MANY_CALLS
     assert store.traffic.calls.get("c007").status is CallStatus.FINISHED
 
 
-def test_it_deletes_claims(store: Store) -> None:
+def test_large_commit_deletes_claims(store: Store) -> None:
     id_ = CallId("c007")
     claim = Claim(call_id=id_, queue="q", message=message(id_), worker="w", expires_at=NOON)
     store.traffic.owners.claim([claim])
@@ -115,7 +115,7 @@ def test_nothing_is_recorded_if_a_later_statement_fails(store: Store, state_url:
     assert store.traffic.calls.outcomes([each.call.id for each in batch]) == []
 
 
-def test_a_server_without_lz4_records_it(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_large_commit_works_without_lz4(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     settings = postgres_commit._SETTINGS
     for number, word in enumerate(("lz4", "default_toast_compression")):
         monkeypatch.setattr(postgres_commit, "_SETTINGS", settings.replace(word, "unknown"))

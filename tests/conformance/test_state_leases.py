@@ -45,7 +45,7 @@ def test_a_worker_that_ends_releases_all_its_leases_and_no_other(store: Store) -
     assert lease.holder == "s1"
 
 
-def test_what_a_worker_tries_to_send_is_left_to_it(store: Store) -> None:
+def test_outbox_entries_of_a_leased_call_are_left_to_its_worker(store: Store) -> None:
     calls = store.traffic.owners
     store.traffic.recorder.commit([finished(id_, outgoing(f"{id_}1")) for id_ in (A, B)])
     calls.lease("w1", [A], LONG)

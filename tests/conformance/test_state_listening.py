@@ -33,9 +33,7 @@ def listening(store: Store) -> Iterator[SimpleQueue[int]]:
     assert not listener.is_alive()
 
 
-def test_a_change_by_another_process_is_told_when_it_can_be_seen(
-    store: Store, state_url: str
-) -> None:
+def test_change_by_another_process_is_notified_once_visible(store: Store, state_url: str) -> None:
     with closing(open_store(state_url)) as other, listening(store) as told:
         for _ in range(3):
             before = store.revision()
@@ -44,7 +42,7 @@ def test_a_change_by_another_process_is_told_when_it_can_be_seen(
             assert store.revision() > before
 
 
-def test_what_was_refused_and_what_nobody_wants_is_not_told(store: Store) -> None:
+def test_rejected_and_unsubscribed_changes_are_not_notified(store: Store) -> None:
     apply(store, shop())
     with listening(store) as told:
         with pytest.raises(Conflict):
@@ -58,7 +56,7 @@ def test_what_was_refused_and_what_nobody_wants_is_not_told(store: Store) -> Non
         assert told.empty()
 
 
-def test_all_who_listen_are_told_by_the_same_change(store: Store, state_url: str) -> None:
+def test_one_change_notifies_all_listeners(store: Store, state_url: str) -> None:
     apply(store, shop())
     with (
         closing(open_store(state_url)) as other,

@@ -36,7 +36,7 @@ def test_a_plug_sends_to_the_queue_of_its_target(linked: Store) -> None:
     assert linked.flows.spec("shop").plugs == (LINK,)
 
 
-def test_its_target_must_exist(store: Store) -> None:
+def test_link_target_must_exist(store: Store) -> None:
     with pytest.raises(NotFound) as caught:
         apply(store, shop(plugs=(LINK,)))
     assert "billing/price.total" in caught.value.message
@@ -55,14 +55,14 @@ REASONS = {"data": "no input", "waiting": "waits for all plugs"}
 
 
 @pytest.mark.parametrize("kind", REASONS)
-def test_its_target_must_accept_messages(store: Store, kind: str) -> None:
+def test_link_target_must_accept_messages(store: Store, kind: str) -> None:
     apply(store, closed(kind))
     with pytest.raises(Refused, match=REASONS[kind]):
         apply(store, shop(plugs=(LINK,)))
 
 
 @pytest.mark.parametrize("kind", REASONS)
-def test_its_target_must_go_on_to_accept_messages(linked: Store, kind: str) -> None:
+def test_link_target_must_keep_accepting_messages(linked: Store, kind: str) -> None:
     with pytest.raises(Refused, match=REASONS[kind]) as caught:
         apply(linked, closed(kind))
     assert "shop/parse.rows-billing.price.total" in caught.value.message
@@ -97,7 +97,7 @@ ROUTER = source(
         (ROUTER, "price.total", {"kind": PlugKind.REJECT}, "only gates reject"),
     ],
 )
-def test_its_source_must_send_something(
+def test_link_source_must_produce_output(
     store: Store, network: NetworkSpec, end: str, fields: dict[str, Any], reason: str
 ) -> None:
     apply(store, network)
@@ -135,7 +135,7 @@ def test_a_plug_from_another_network_has_a_queue_and_reaches_its_worker(store: S
         store.flows.delete_network("billing")
 
 
-def test_its_target_cannot_be_removed(linked: Store) -> None:
+def test_link_target_cannot_be_removed(linked: Store) -> None:
     before = linked.flows.spec("billing")
     for act in (
         lambda: linked.flows.delete_network("billing"),
@@ -149,7 +149,7 @@ def test_its_target_cannot_be_removed(linked: Store) -> None:
     linked.flows.delete_network("billing")
 
 
-def test_its_ends_in_the_other_network_can_be_renamed(store: Store) -> None:
+def test_link_ends_in_the_other_network_can_be_renamed(store: Store) -> None:
     back = PlugSpec(source="billing/price.total", target="store.save")
     steps = structs.replace(PIPELINE.processors[1], canvas='"billing/price.total" | parse.rows')
     apply(store, billing())

@@ -7,7 +7,7 @@ from flowctl.state.store import Store
 from tests.stores import call, finished, ids
 
 
-def test_those_that_ended_come_with_what_they_returned(store: Store) -> None:
+def test_finished_calls_are_returned_with_their_results(store: Store) -> None:
     store.traffic.recorder.commit(
         [
             finished("c1", result=b"[1]"),
@@ -25,7 +25,7 @@ def test_those_that_ended_come_with_what_they_returned(store: Store) -> None:
     assert store.traffic.calls.outcomes([]) == []
 
 
-def test_what_a_call_was_given_is_kept_with_it(store: Store) -> None:
+def test_call_input_is_stored_with_the_call(store: Store) -> None:
     made = finished("c1")
     made.given = keep(Value(b'{"a": "\\u0000 \xc3\xa9"}'))
     odd = finished("c2", replays="c1")
@@ -45,7 +45,7 @@ def test_what_a_call_was_given_is_kept_with_it(store: Store) -> None:
     assert store.traffic.calls.get("c2").replays == "c1"
 
 
-def test_what_runs_has_no_input_yet_and_gets_it_with_its_outcome(store: Store) -> None:
+def test_input_of_a_running_call_is_stored_with_its_outcome(store: Store) -> None:
     store.traffic.recorder.begin([call("c1", status=CallStatus.RUNNING, finished_at=None)])
     assert store.traffic.calls.input("c1") is None
     made = finished("c1")

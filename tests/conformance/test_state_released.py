@@ -47,7 +47,7 @@ def released(released_url: str) -> Iterator[Store]:
         yield store
 
 
-def test_a_store_of_the_release_opens_whole(released: Store) -> None:
+def test_database_of_the_released_version_opens_intact(released: Store) -> None:
     released.check_schema()
     (network,) = released.flows.networks()
     processors = {item.name: item for item in released.flows.processors(network.name)}

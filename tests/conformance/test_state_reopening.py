@@ -30,7 +30,7 @@ def test_the_next_outcome_of_a_reopened_call_counts(store: Store) -> None:
     assert (told.action, told.note) == ("sent again", "after ValueError: bad row")
 
 
-def test_what_did_not_fail_stays_as_it_is(store: Store) -> None:
+def test_reopening_leaves_calls_that_did_not_fail_unchanged(store: Store) -> None:
     store.traffic.recorder.commit([finished("c1", result=b"1")])
     assert store.traffic.retries.reopen(["c1"]) == 0
     assert store.traffic.calls.get("c1").status is CallStatus.FINISHED

@@ -51,7 +51,7 @@ def test_steps_that_would_overbook_an_agent_are_rejected(store: Store) -> None:
     }
 
 
-def test_what_a_removed_processor_reserves_is_taken_until_its_workers_have_ended(
+def test_reservation_of_a_removed_processor_is_held_until_its_workers_exit(
     store: Store,
 ) -> None:
     offer(store, memory=1, gpus=1)

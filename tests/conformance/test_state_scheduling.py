@@ -29,7 +29,7 @@ def sample(second: int, value: float, metric: str = "cpu", name: str = "host") -
     return Sample(at=at, kind="agent", object=name, metric=metric, value=value)
 
 
-def test_one_leads_until_its_lease_expires(store: Store) -> None:
+def test_leader_keeps_leadership_until_its_lease_expires(store: Store) -> None:
     assert store.scheduling.lease() is None
     first = store.scheduling.acquire("a", 60)
     assert first is not None
@@ -47,7 +47,7 @@ def test_one_leads_until_its_lease_expires(store: Store) -> None:
     assert store.scheduling.lease() == second
 
 
-def test_who_yields_is_followed_at_once(store: Store) -> None:
+def test_resigning_leader_is_replaced_immediately(store: Store) -> None:
     store.scheduling.acquire("a", 60)
     store.scheduling.yield_("b", 1)
     assert store.scheduling.acquire("b", 60) is None
@@ -128,9 +128,7 @@ def test_samples_are_kept_in_order_and_expire(store: Store) -> None:
     assert store.scheduling.samples("agent", "host", "", NOON) == [sample(2, 0.5)]
 
 
-def test_many_samples_expire_a_part_at_a_time(
-    store: Store, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_many_samples_expire_in_batches(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("flowctl.state.db.rows.EXPIRE_CHUNK", 3)
     moments = [NOON + timedelta(seconds=number // 2) for number in range(20)]
     store.scheduling.sample(
@@ -162,7 +160,7 @@ def test_events_come_in_order(store: Store) -> None:
     assert [e.object for e in store.events.list(since_id=last[0].id)] == ["e"]
 
 
-def test_events_are_chosen(store: Store) -> None:
+def test_events_can_be_filtered(store: Store) -> None:
     store.events.add([event("a"), event("a", "call"), event("b", "agent", network="")])
     assert [e.kind for e in store.events.list(object="a")] == ["processor", "call"]
     assert [e.object for e in store.events.list(kind="agent")] == ["b"]
@@ -177,7 +175,7 @@ def test_old_events_expire(store: Store) -> None:
     assert [e.object for e in store.events.list()] == ["new"]
 
 
-def test_who_follows_misses_none(store: Store, state_url: str) -> None:
+def test_follower_misses_no_events(store: Store, state_url: str) -> None:
     """Ids are given before a commit, so a later commit may bring an earlier id."""
     from flowctl.state.db.drivers import Mode
 

@@ -14,7 +14,7 @@ from tests.inbox import PATIENCE
 from tests.stores import apply, beat, finished, shop
 
 
-def test_an_empty_database_says_what_it_lacks(fresh_url: str) -> None:
+def test_empty_database_reports_the_missing_schema(fresh_url: str) -> None:
     store = open_store(fresh_url)
     assert store.schema()[0] == 0
     with pytest.raises(SchemaMismatch, match="has schema version 0"):
@@ -35,7 +35,7 @@ def test_migrating_is_done_once(fresh_url: str) -> None:
     store.close()
 
 
-def test_many_migrate_at_once_and_one_does_it(fresh_url: str) -> None:
+def test_concurrent_migrations_run_once(fresh_url: str) -> None:
     done: list[list[str]] = []
 
     def migrate() -> None:
@@ -81,7 +81,7 @@ def test_a_newer_schema_is_refused(fresh_url: str) -> None:
     store.close()
 
 
-def test_the_tables_are_as_the_code_believes(store: Store) -> None:
+def test_tables_match_the_models(store: Store) -> None:
     from flowctl.state.db.tables import table_name
     from flowctl.state.schema import ALL
 
@@ -98,7 +98,7 @@ def test_the_tables_are_as_the_code_believes(store: Store) -> None:
     )
 
 
-def test_drop_leaves_nothing_and_migrate_begins_anew(fresh_url: str) -> None:
+def test_drop_removes_everything_and_migrate_recreates_it(fresh_url: str) -> None:
     store = open_store(fresh_url)
     store.migrate()
     apply(store, shop())
@@ -129,7 +129,7 @@ def test_a_closed_store_opens_again(store: Store) -> None:
     assert [network.name for network in store.flows.networks()] == ["shop"]
 
 
-def test_an_unknown_kind_of_database_is_told() -> None:
+def test_unknown_database_type_is_reported() -> None:
     with pytest.raises(Misconfigured, match="mysql"):
         open_store("mysql://host/db")
 
@@ -139,7 +139,7 @@ def test_a_sqlite_url_must_be_absolute() -> None:
         open_store("sqlite://state.db").revision()
 
 
-def test_looking_makes_no_file(tmp_path: Path) -> None:
+def test_reading_does_not_create_the_file(tmp_path: Path) -> None:
     store = open_store(f"sqlite:///{tmp_path / 'none.db'}")
     with pytest.raises(SchemaMismatch):
         store.flows.networks()
@@ -154,7 +154,7 @@ def test_the_file_is_private(tmp_path: Path) -> None:
     store.close()
 
 
-def test_a_file_that_is_no_database_is_told(tmp_path: Path) -> None:
+def test_non_database_file_is_reported(tmp_path: Path) -> None:
     path = tmp_path / "state.db"
     path.write_text("this is not a database, it is a long letter to a friend " * 20)
     store = open_store(f"sqlite:///{path}")
@@ -199,7 +199,7 @@ def test_an_older_schema_is_named(fresh_url: str) -> None:
     store.close()
 
 
-def test_what_no_column_holds_is_bad_input(store: Store) -> None:
+def test_unstorable_value_is_invalid_input(store: Store) -> None:
     with pytest.raises(InvalidInput):
         store.traffic.recorder.commit([finished("c1", attempt=2**70)])
     with pytest.raises(InvalidInput):
@@ -207,7 +207,7 @@ def test_what_no_column_holds_is_bad_input(store: Store) -> None:
     store.traffic.recorder.commit([finished("c1")])
 
 
-def test_what_a_newer_program_wrote_is_told(store: Store) -> None:
+def test_data_from_a_newer_version_is_reported(store: Store) -> None:
     apply(store, shop())
     _execute(store, "UPDATE processor SET spec = '{\"name\": 1}'")
     with pytest.raises(

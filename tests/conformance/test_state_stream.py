@@ -27,7 +27,7 @@ def steps(store: Store, after: Mark) -> list[tuple[str, int, str]]:
     ]
 
 
-def test_a_commit_tells_three_steps_of_each_call_and_listings_leave_them_out(store: Store) -> None:
+def test_commit_emits_three_events_per_call_that_listings_omit(store: Store) -> None:
     before = store.events.mark()
     store.traffic.recorder.commit([finished("c1"), finished("c2", status=CallStatus.FAILED)])
     store.traffic.recorder.commit([finished("c1")])
@@ -41,7 +41,7 @@ def test_a_commit_tells_three_steps_of_each_call_and_listings_leave_them_out(sto
 
 
 @pytest.mark.postgres
-def test_only_transactions_that_can_write_events_hold_them_back(
+def test_only_transactions_that_can_write_events_delay_the_stream(
     postgres_module_url: str, postgres_empty_url: str
 ) -> None:
     with closing(open_store(postgres_module_url)) as store:
@@ -59,7 +59,7 @@ def test_only_transactions_that_can_write_events_hold_them_back(
             assert len(store.events.stream(before)) == 1
 
 
-def test_what_began_before_is_not_told_again(store: Store) -> None:
+def test_earlier_start_is_not_emitted_again(store: Store) -> None:
     before = store.events.mark()
     running = call("c1", status=CallStatus.RUNNING, finished_at=None)
     store.traffic.recorder.begin([running])
@@ -71,13 +71,13 @@ def test_what_began_before_is_not_told_again(store: Store) -> None:
     assert steps(store, before)[2:] == [("c1", 1, "postrun")]
 
 
-def test_a_canvas_that_has_begun_is_not_told_as_ended(store: Store) -> None:
+def test_started_canvas_is_not_emitted_as_ended(store: Store) -> None:
     before = store.events.mark()
     store.traffic.recorder.commit([finished("c1", status=CallStatus.WAITING, finished_at=None)])
     assert steps(store, before) == [("c1", 1, "received"), ("c1", 1, "prerun")]
 
 
-def test_what_never_ran_and_what_is_not_recorded_is_not_told(store: Store) -> None:
+def test_unrun_and_unrecorded_calls_emit_no_events(store: Store) -> None:
     before = store.events.mark()
     loose = finished("c1")
     loose.record = False
@@ -87,7 +87,7 @@ def test_what_never_ran_and_what_is_not_recorded_is_not_told(store: Store) -> No
     assert steps(store, before) == []
 
 
-def test_many_writers_and_a_follower_who_misses_nothing(store: Store, state_url: str) -> None:
+def test_follower_misses_nothing_with_concurrent_writers(store: Store, state_url: str) -> None:
     names = [[f"w{writer}-{number}" for number in range(60)] for writer in range(4)]
 
     def write(mine: list[str]) -> None:

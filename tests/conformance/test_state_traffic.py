@@ -61,7 +61,7 @@ def test_a_count_may_be_bounded(store: Store) -> None:
         assert (len(page), seen) == (2, count)
 
 
-def test_the_first_outcome_stays(store: Store) -> None:
+def test_first_outcome_wins(store: Store) -> None:
     assert store.traffic.recorder.commit([finished("c1", outgoing("d1"), result=b"1")]).won == {
         "c1"
     }
@@ -74,7 +74,7 @@ def test_the_first_outcome_stays(store: Store) -> None:
     assert store.events.list(object="c1") == []
 
 
-def test_committing_the_same_batch_again_is_no_loss(store: Store) -> None:
+def test_committing_the_same_batch_twice_is_idempotent(store: Store) -> None:
     item = finished("c1", outgoing("d1"))
     item.events = (event("c1", "postrun"),)
     assert (
@@ -94,7 +94,7 @@ def test_one_batch_may_hold_a_call_twice(store: Store) -> None:
     assert store.traffic.calls.result("c1").body == b"1"
 
 
-def test_an_empty_commit_only_forgets_what_was_sent(store: Store) -> None:
+def test_empty_commit_only_clears_sent_outbox_entries(store: Store) -> None:
     store.traffic.recorder.commit([finished("c1", outgoing("d1"), outgoing("d2"), outgoing("d3"))])
     others = [outgoing("d2", attempt=2), outgoing("d3", "elsewhere")]
     assert store.traffic.recorder.commit([], sent=[outgoing("d1"), *others]).won == set()
@@ -117,14 +117,14 @@ def test_an_open_call_is_overwritten(store: Store, status: CallStatus) -> None:
     "status",
     [CallStatus.FINISHED, CallStatus.FAILED, CallStatus.CANCELLED, CallStatus.JOINED],
 )
-def test_a_terminal_call_is_not(store: Store, status: CallStatus) -> None:
+def test_terminal_call_is_not_overwritten(store: Store, status: CallStatus) -> None:
     store.traffic.recorder.commit([finished("c1", status=status, worker="before")])
     store.traffic.recorder.begin([call("c1", status=CallStatus.RUNNING)])
     assert store.traffic.recorder.commit([finished("c1")]).won == set()
     assert store.traffic.calls.get("c1").status is status
 
 
-def test_a_retry_is_the_message_itself(store: Store) -> None:
+def test_retry_reuses_the_message(store: Store) -> None:
     again = outgoing("c1", "shop.parse.rows", attempt=2)
     retry = finished("c1", again, result=None, status=CallStatus.RETRYING)
     assert store.traffic.recorder.commit([retry]).won == {"c1"}
@@ -171,7 +171,7 @@ def test_an_unrecorded_call_that_has_a_row_gets_its_outcome(store: Store) -> Non
     assert store.traffic.calls.get("c1").status is CallStatus.FINISHED
 
 
-def test_text_that_no_database_takes_is_mended(store: Store) -> None:
+def test_unstorable_text_is_sanitised(store: Store) -> None:
     failure = Failure(type="E", message="half \ud800 pair", input={"k\ud800": ["\ud800"]})
     item = finished("c1", failure=failure, output="nul \x00 half \udfff", status=CallStatus.FAILED)
     item.events = (structs.replace(event("c1", "failed"), note="\x00\ud800"),)
@@ -183,7 +183,7 @@ def test_text_that_no_database_takes_is_mended(store: Store) -> None:
     assert found.failure.input == {"k?": ["?"]}
 
 
-def test_finished_tells_outcomes_and_what_is_unsent(store: Store) -> None:
+def test_finished_returns_outcomes_and_unsent_messages(store: Store) -> None:
     store.traffic.recorder.commit([finished("c1", outgoing("d1"), outgoing("d2")), finished("c2")])
     store.traffic.recorder.commit([finished("c3", status=CallStatus.JOINED)], sent=[outgoing("d2")])
     store.traffic.recorder.begin([call("c4", status=CallStatus.RUNNING)])
@@ -221,7 +221,7 @@ def test_two_workers_race_and_one_wins(store: Store, state_url: str) -> None:
     assert len(unsent(store)) == 30
 
 
-def test_a_call_is_found_by_the_beginning_of_its_id(store: Store) -> None:
+def test_call_is_found_by_id_prefix(store: Store) -> None:
     store.traffic.recorder.commit([finished("abc1"), finished("abd2"), finished("ab")])
     assert store.traffic.calls.get("abc").id == "abc1"
     assert store.traffic.calls.get("ab").id == "ab"
@@ -306,7 +306,7 @@ def test_a_run_is_counted(store: Store) -> None:
     assert ids(store.traffic.calls.run("run")) == ["a", "b", "c", "d"]
 
 
-def test_the_pace_of_a_network_is_summed_by_entry(store: Store) -> None:
+def test_network_throughput_is_summed_by_entry(store: Store) -> None:
     over = {"socket": "parse.rows", "plug": "a-b", "duration": 0.5}
     failed = {"status": CallStatus.FAILED, "duration": None}
     store.traffic.recorder.commit([finished("c1", **over), finished("c2", **over)])
@@ -330,7 +330,7 @@ def test_results_of_sockets_in_a_run(store: Store) -> None:
     assert store.traffic.calls.results_of("run", []) == []
 
 
-def test_deleting_calls_takes_what_hangs_on_them(store: Store) -> None:
+def test_deleting_calls_deletes_dependent_rows(store: Store) -> None:
     many(store)
     store.events.add([event("c3", "failed"), event("c4", "postrun")])
     assert store.traffic.calls.delete(CallFilter(status=(CallStatus.FAILED,))) == 1
@@ -357,7 +357,7 @@ def claim(id_: str, seconds: int, worker: str = "w1") -> Claim:
     )
 
 
-def test_claims_are_held_and_prolonged(store: Store) -> None:
+def test_claims_are_held_and_renewed(store: Store) -> None:
     store.traffic.owners.claim([claim("a", 1), claim("b", 2, "w2")])
     store.traffic.owners.claim([claim("a", 3)])
     assert store.traffic.owners.expired_claims(NOON + timedelta(seconds=9), 9) == [
@@ -379,7 +379,7 @@ def test_an_outcome_ends_the_claim(store: Store) -> None:
     assert store.traffic.owners.expired_claims(LATER, 9) == []
 
 
-def test_expired_claims_go_back_once(store: Store) -> None:
+def test_expired_claims_are_requeued_once(store: Store) -> None:
     store.traffic.owners.claim([claim("a", 1), claim("b", 1)])
     store.traffic.recorder.commit([finished("b")])
     back = store.traffic.outbox.reissue([claim("a", 1), claim("b", 1)])
@@ -388,7 +388,7 @@ def test_expired_claims_go_back_once(store: Store) -> None:
     assert store.traffic.outbox.unsent(LATER, 9) == back
 
 
-def test_a_claim_that_was_prolonged_meanwhile_is_kept(store: Store) -> None:
+def test_claim_renewed_meanwhile_is_kept(store: Store) -> None:
     store.traffic.owners.claim([claim("a", 1)])
     stale = store.traffic.owners.expired_claims(LATER, 9)
     store.traffic.owners.renew("w1", 50)
@@ -450,7 +450,7 @@ def test_every_worker_reads_that_a_call_was_cancelled(
         store.traffic.cancels.cancel(CallId("c1"))
 
 
-def test_a_cancelled_run_is_told_to_the_workers_until_it_is_forgotten(store: Store) -> None:
+def test_cancelled_run_is_visible_to_workers_until_deleted(store: Store) -> None:
     store.traffic.recorder.begin([call("c1", status=CallStatus.RUNNING)])
     store.traffic.recorder.commit([finished("c2"), finished("other", run_id=RunId("goes on"))])
     gone = store.traffic.cancels.cancel_run(RunId("run"))

@@ -35,7 +35,7 @@ def test_the_end_of_a_worker_resets_its_calls_so_that_they_run_again(store: Stor
     assert known is None or not known.covers(1)
 
 
-def test_calls_without_a_sign_of_their_worker_are_reset(store: Store) -> None:
+def test_calls_without_a_worker_heartbeat_are_reset(store: Store) -> None:
     apply(store, shop())
     beat(store, "host")
     step = Create(network="shop", processor="parse", agent="host", deployment="d1", cpus=1)

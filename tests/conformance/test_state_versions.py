@@ -89,7 +89,7 @@ def test_a_deleted_network_is_restored(control: Control) -> None:
     assert (newest.version, newest.action, newest.comment) == (3, "restore", "restored shop@1")
 
 
-def test_what_another_user_locked_is_not_restored(control: Control) -> None:
+def test_processor_locked_by_another_user_is_not_restored(control: Control) -> None:
     apply(control)
     processors.scale(control, "parse", "3")
     ana = dataclasses.replace(control, author=Author(who="ana@host", face="cli"))

@@ -232,7 +232,7 @@ def test_pages_contain_each_timer_once(store: Store) -> None:
     assert listed == [one.message.id for one in (*waiting[::2], *waiting[1::2])]
 
 
-def test_timers_are_removed_singly_for_good_and_with_their_trash(
+def test_timers_are_removed_singly_permanently_and_with_their_trash(
     control: Control, save: Socket
 ) -> None:
     one, two, *_ = send(control, save, 1, 2, 3, 4, delay=600)

@@ -79,7 +79,9 @@ def waiting(control: Control, queue: str) -> list[Message]:
     return [replace(each, again=False) for each in queues.peek(control, queue, limit=MANY)]
 
 
-def test_ten_thousand_come_back_as_they_were(control: Control, home: dict[str, str]) -> None:
+def test_ten_thousand_messages_are_restored_unchanged(
+    control: Control, home: dict[str, str]
+) -> None:
     queue = queue_of(home)
     before = fill(control, queue, MANY)
     assert len(before) == MANY
@@ -96,7 +98,7 @@ def test_ten_thousand_come_back_as_they_were(control: Control, home: dict[str, s
     assert row.name not in control.broker.depth([row.name])
 
 
-def test_single_messages_come_back(control: Control, home: dict[str, str]) -> None:
+def test_single_messages_are_restored(control: Control, home: dict[str, str]) -> None:
     queue = queue_of(home)
     before = fill(control, queue, 5)
     assert queues.remove(me(control), queue, ["m1", "m3"]) == 2
@@ -106,7 +108,7 @@ def test_single_messages_come_back(control: Control, home: dict[str, str]) -> No
     assert sorted(waiting(control, queue), key=lambda each: each.id) == before
 
 
-def test_what_was_moved_moves_back_while_it_is_there(
+def test_moved_messages_can_be_moved_back_while_still_queued(
     control: Control, home: dict[str, str]
 ) -> None:
     queue, other = queue_of(home), f"{queue_of(home)}.dead"
@@ -120,7 +122,7 @@ def test_what_was_moved_moves_back_while_it_is_there(
         undo.undo(me(control))
 
 
-def test_a_move_that_was_cut_off_is_taken_back(control: Control, home: dict[str, str]) -> None:
+def test_interrupted_move_can_be_undone(control: Control, home: dict[str, str]) -> None:
     queue, other = queue_of(home), f"{queue_of(home)}.dead"
     before = fill(control, queue, 4)
     queues.ensure(control, [other])
@@ -132,7 +134,7 @@ def test_a_move_that_was_cut_off_is_taken_back(control: Control, home: dict[str,
     assert queues.peek(control, other) == []
 
 
-def test_a_deleted_network_comes_back_with_its_messages(
+def test_deleted_network_is_restored_with_its_messages(
     control: Control, home: dict[str, str]
 ) -> None:
     queue = queue_of(home)
@@ -143,7 +145,7 @@ def test_a_deleted_network_comes_back_with_its_messages(
     assert waiting(control, queue) == before
 
 
-def test_what_is_deleted_for_good_is_gone(control: Control, home: dict[str, str]) -> None:
+def test_permanently_deleted_messages_are_gone(control: Control, home: dict[str, str]) -> None:
     queue = queue_of(home)
     fill(control, queue, 3)
     assert queues.remove(me(control), queue, ["m0"], for_good=True) == 1
@@ -153,7 +155,7 @@ def test_what_is_deleted_for_good_is_gone(control: Control, home: dict[str, str]
         undo.undo(me(control), change_log.history(control)[0].id)
 
 
-def test_trash_is_emptied_when_its_time_is_over(control: Control, home: dict[str, str]) -> None:
+def test_trash_is_emptied_after_its_retention(control: Control, home: dict[str, str]) -> None:
     queue, now = queue_of(home), control.clock.now()
     fill(control, queue, 2)
     queues.purge(me(control), queue)
@@ -164,7 +166,7 @@ def test_trash_is_emptied_when_its_time_is_over(control: Control, home: dict[str
 
 
 @pytest.mark.parametrize("point", ["trash.recorded", "trash.moved", "trash.returned"])
-def test_a_kill_in_between_loses_nothing(
+def test_kill_during_the_operation_loses_nothing(
     control: Control, home: dict[str, str], point: str
 ) -> None:
     queue = queue_of(home)

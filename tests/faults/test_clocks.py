@@ -78,7 +78,7 @@ def jump(site: Site, set_days: Callable[[float], None], seen: Callable[[int, str
     site.nothing_is_lost()
 
 
-def test_clock_of_an_agent(place: Place) -> None:
+def test_wrong_clock_on_an_agent(place: Place) -> None:
     with open_site(*place) as site:
         host = site.host("a1")
         host.fake_clock()
@@ -95,7 +95,7 @@ def test_clock_of_an_agent(place: Place) -> None:
         assert {w.pid for w in site.control.store.fleet.workers()} == {w.pid for w in workers}
 
 
-def test_clock_of_the_scheduler(place: Place) -> None:
+def test_wrong_clock_on_the_scheduler(place: Place) -> None:
     with open_site(*place) as site:
         host = site.host("s1")
         host.fake_clock()
@@ -110,7 +110,7 @@ def test_clock_of_the_scheduler(place: Place) -> None:
         records_have_the_real_time(site)
 
 
-def test_clock_of_the_database(tmp_path: Path, broker: RabbitServer) -> None:
+def test_wrong_clock_on_the_database(tmp_path: Path, broker: RabbitServer) -> None:
     with servers.postgres() as database:
         clock = database.folder / "clock"
         database.env = fake_clock(clock)
@@ -130,7 +130,7 @@ def test_clock_of_the_database(tmp_path: Path, broker: RabbitServer) -> None:
             jump(site, partial(set_clock, clock), seen)
 
 
-def test_clock_of_an_embedded_host(tmp_path: Path) -> None:
+def test_wrong_clock_on_an_embedded_host(tmp_path: Path) -> None:
     with open_site(tmp_path) as site:
         clock = tmp_path / "clock"
         for name in ("s1", "a1"):

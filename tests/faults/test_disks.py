@@ -14,7 +14,7 @@ from tests.servers.rabbitmq import RabbitServer
 Place = tuple[Path, str, str]
 
 
-def test_disk_of_the_database(tmp_path: Path, broker: RabbitServer) -> None:
+def test_full_database_disk(tmp_path: Path, broker: RabbitServer) -> None:
     with (
         small_disk(Path(gettempdir(), "database-disk"), 200) as disk,
         servers.postgres(parent=disk) as database,
@@ -30,7 +30,7 @@ def test_disk_of_the_database(tmp_path: Path, broker: RabbitServer) -> None:
         site.nothing_is_lost()
 
 
-def test_disk_of_the_write_ahead_log(tmp_path: Path, broker: RabbitServer) -> None:
+def test_full_write_ahead_log_disk(tmp_path: Path, broker: RabbitServer) -> None:
     with (
         small_disk(Path(gettempdir(), "database-disk"), 200) as disk,
         servers.postgres(parent=disk) as database,
@@ -47,7 +47,7 @@ def test_disk_of_the_write_ahead_log(tmp_path: Path, broker: RabbitServer) -> No
         site.nothing_is_lost()
 
 
-def test_disk_of_the_broker(tmp_path: Path, database: PostgresServer) -> None:
+def test_full_broker_disk(tmp_path: Path, database: PostgresServer) -> None:
     with (
         small_disk(Path(gettempdir(), "broker-disk"), 400) as disk,
         servers.rabbit(parent=disk) as broker,
@@ -62,7 +62,7 @@ def test_disk_of_the_broker(tmp_path: Path, database: PostgresServer) -> None:
         site.nothing_is_lost()
 
 
-def test_disk_of_the_embedded_files(tmp_path: Path) -> None:
+def test_full_disk_under_the_embedded_files(tmp_path: Path) -> None:
     with small_disk(tmp_path / "home", 64) as disk, open_site(tmp_path) as site:
         site.start(spare=False)
         with filled(disk):
@@ -74,7 +74,7 @@ def test_disk_of_the_embedded_files(tmp_path: Path) -> None:
         site.nothing_is_lost()
 
 
-def test_disk_of_an_agent(place: Place) -> None:
+def test_full_agent_disk(place: Place) -> None:
     with small_disk(place[0] / "a1", 64) as disk, open_site(*place) as site:
         site.host("a1").env["FLOWCTL_ORPHAN_AFTER"] = "20"  # instead of ten minutes
         site.start()

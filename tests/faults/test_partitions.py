@@ -12,7 +12,7 @@ from tests.servers.rabbitmq import RabbitServer
 Place = tuple[Path, str, str]
 
 
-def test_agent_from_everything(place: Place) -> None:
+def test_agent_partitioned_from_everything(place: Place) -> None:
     with open_site(*place) as site:
         site.start()
         with dropped(host=site.host("a1")):
@@ -24,7 +24,7 @@ def test_agent_from_everything(place: Place) -> None:
         site.nothing_is_lost()
 
 
-def test_agent_from_database(place: Place, database: PostgresServer) -> None:
+def test_agent_partitioned_from_the_database(place: Place, database: PostgresServer) -> None:
     with open_site(*place) as site:
         site.start()
         with dropped(host=site.host("a1"), ports=(database.port,)):
@@ -35,7 +35,7 @@ def test_agent_from_database(place: Place, database: PostgresServer) -> None:
         site.nothing_is_lost()
 
 
-def test_agent_from_broker(place: Place, broker: RabbitServer) -> None:
+def test_agent_partitioned_from_the_broker(place: Place, broker: RabbitServer) -> None:
     with open_site(*place) as site:
         site.start()
         with dropped(host=site.host("a1"), ports=(broker.port,)):
@@ -46,7 +46,7 @@ def test_agent_from_broker(place: Place, broker: RabbitServer) -> None:
         site.nothing_is_lost()
 
 
-def test_only_agent_from_everything(place: Place) -> None:
+def test_sole_agent_partitioned_from_everything(place: Place) -> None:
     with open_site(*place) as site:
         site.start(spare=False)
         with dropped(host=site.host("a1")):
@@ -57,7 +57,7 @@ def test_only_agent_from_everything(place: Place) -> None:
         site.nothing_is_lost()
 
 
-def test_scheduler_from_database(place: Place, database: PostgresServer) -> None:
+def test_scheduler_partitioned_from_the_database(place: Place, database: PostgresServer) -> None:
     with open_site(*place) as site:
         site.start()
         with dropped(host=site.host("s1"), ports=(database.port,)):

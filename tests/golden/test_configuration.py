@@ -52,7 +52,7 @@ def _section(heading: str) -> list[str]:
     [("agentd", agentd, WorkerTimeouts), ("schedulerd", schedulerd, Policy)],
     ids=["agentd", "schedulerd"],
 )
-def test_the_options_variables_and_signals_of_a_daemon_are_those_of_its_help(
+def test_documented_daemon_options_variables_and_signals_match_its_help(
     name: str, daemon: object, group: type[object]
 ) -> None:
     signals = [f"| {names} | {effect} |" for names, effect in daemon.SIGNALS.items()]  # type: ignore[attr-defined]

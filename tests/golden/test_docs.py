@@ -46,12 +46,12 @@ def verbs(page: Path) -> set[str]:
 
 
 @pytest.mark.parametrize(("place", "text"), recipes(), ids=lambda it: it if "\n" not in it else "")
-def test_every_recipe_that_is_shown_can_be_read(place: str, text: str) -> None:
+def test_every_documented_recipe_parses(place: str, text: str) -> None:
     assert parse(text, source=place, folder="/srv").name
 
 
 @pytest.mark.parametrize("page", PAGES, ids=name)
-def test_every_verb_that_is_named_exists(page: Path) -> None:
+def test_every_documented_command_exists(page: Path) -> None:
     assert verbs(page) - COMMANDS.keys() == set()
 
 
@@ -69,7 +69,7 @@ def test_every_link_leads_to_a_file_and_a_heading(page: Path) -> None:
     assert [each for each in targets if each[1] and each[1] not in anchors(each[0])] == []
 
 
-def test_the_documents_are_found_and_say_something() -> None:
+def test_documents_exist_and_are_not_empty() -> None:
     assert len(recipes()) >= 8
     assert {"up", "apply", "call"} <= verbs(ROOT / "README.md")
 

@@ -81,10 +81,10 @@ def assert_golden(name: str, found: str) -> None:
 
 
 @pytest.mark.parametrize("file", sorted(FOLDER.glob("*.yaml")), ids=lambda file: file.stem)
-def test_a_wrong_recipe_is_told_everything_at_once(file: Path) -> None:
+def test_invalid_recipe_reports_all_errors_at_once(file: Path) -> None:
     assert_golden(file.stem, complaints(file.read_text()))
 
 
-def test_a_text_that_is_no_recipe_gets_a_sentence() -> None:
+def test_non_recipe_text_gives_a_one_line_error() -> None:
     found = "".join(f"{name}:\n  {complaints(text)}" for name, text in TEXTS.items())
     assert_golden("texts", found)

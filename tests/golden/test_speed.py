@@ -13,9 +13,9 @@ RECORD = json.loads((ROOT / "docs" / "speed.json").read_text())
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
-def test_the_tables_are_those_of_the_record(page: Path) -> None:
+def test_tables_match_the_recorded_figures(page: Path) -> None:
     assert written(page.read_text(), RECORD) == page.read_text(), "run: make figures"
 
 
-def test_every_goal_that_is_not_met_has_a_word_on_what_limits_it() -> None:
+def test_every_missed_goal_explains_its_limiting_factor() -> None:
     assert all(limits(PAGES[0].read_text(), RECORD).values())

@@ -9,7 +9,7 @@ from flowctl.failpoints import POINTS
 ROOT = Path(__file__).parents[2]
 
 
-def test_names_and_places_agree() -> None:
+def test_failpoint_names_match_their_uses() -> None:
     reached = {
         point
         for room in ("flowctl", "agentd", "schedulerd")
@@ -19,7 +19,7 @@ def test_names_and_places_agree() -> None:
     assert reached == set(POINTS)
 
 
-def test_every_window_is_tried() -> None:
+def test_every_failpoint_is_named_in_a_test() -> None:
     """Those of a flow of calls by one test of all, the others each by name."""
     others = {
         p for p in POINTS if not p.startswith(("worker.", "agent.")) and p != "scheduler.placed"

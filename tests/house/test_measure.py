@@ -21,12 +21,12 @@ def place(path: Path) -> str:
     return str(path.relative_to(ROOT))
 
 
-def test_a_file_holds_one_thing() -> None:
+def test_files_stay_within_the_line_limit() -> None:
     sizes = {place(path): path.read_text().count("\n") for path in SOURCES}
     assert {name: lines for name, lines in sizes.items() if lines > 600} == {}
 
 
-def test_a_function_fits_on_a_screen() -> None:
+def test_functions_stay_within_the_line_limit() -> None:
     functions = {
         f"{place(path)}:{node.lineno} {node.name}": (node.end_lineno or 0) - node.lineno + 1
         for path in SOURCES
@@ -36,11 +36,11 @@ def test_a_function_fits_on_a_screen() -> None:
     assert {name: lines for name, lines in functions.items() if lines > 60} == {}
 
 
-def test_no_file_has_a_name_that_says_nothing() -> None:
+def test_no_file_has_a_generic_name() -> None:
     assert [place(p) for p in SOURCES if p.stem in VAGUE] == []
 
 
-def test_nothing_is_left_to_do_later() -> None:
+def test_source_has_no_todo_markers() -> None:
     marks = ("TODO", "FIXME", "XXX", "NotImplementedError")
     found = [f"{place(p)}: {m}" for p in SOURCES for m in marks if m in p.read_text()]
     assert found == []

@@ -81,7 +81,7 @@ def test_help_imports_neither_state_nor_broker(tmp_path: Path, words: tuple[str,
     ("module", "slow"),
     [("agentd.worker.worker", {"asyncio", "pika", "requests"}), ("schedulerd.daemon", {"pika", "requests"})],
 )  # fmt: skip
-def test_daemons_start_without_what_few_need(module: str, slow: set[str]) -> None:
+def test_daemons_start_without_rarely_needed_imports(module: str, slow: set[str]) -> None:
     code = f"import sys, {module}; print(*sys.modules)"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     found = set(done.stdout.split())

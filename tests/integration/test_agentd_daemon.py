@@ -31,7 +31,7 @@ def host(tmp_path: Path) -> Iterator[Host]:
     host.close()
 
 
-def test_a_deployment_is_served_and_everything_is_on_record(host: Host) -> None:
+def test_deployment_is_served_and_fully_recorded(host: Host) -> None:
     host.start("--cpus", "2", "--label", "disk=ssd")
     host.place()
     pid = host.runs()
@@ -46,7 +46,7 @@ def test_a_deployment_is_served_and_everything_is_on_record(host: Host) -> None:
     host.until(lambda: host.store.fleet.agent("h1").sentence == "1 worker running, concurrency 2")
 
 
-def test_a_killed_worker_comes_back(host: Host) -> None:
+def test_killed_worker_is_restarted(host: Host) -> None:
     host.start()
     host.place()
     pid = host.runs()
@@ -72,7 +72,7 @@ def test_workers_outlive_a_killed_agent_and_are_found_again(host: Host) -> None:
     host.until(lambda: host.store.fleet.workers() == [])
 
 
-def test_whenever_the_agent_is_killed_there_is_one_worker_in_the_end(host: Host) -> None:
+def test_exactly_one_worker_remains_whenever_the_agent_is_killed(host: Host) -> None:
     """Deaths at random moments, from before the first spawn on."""
     chance = random.Random(7)
     never = Event()
@@ -88,9 +88,7 @@ def test_whenever_the_agent_is_killed_there_is_one_worker_in_the_end(host: Host)
 
 
 @pytest.mark.parametrize("point", ["agent.journaled", "agent.spawned"])
-def test_killed_in_the_middle_of_a_start_there_is_one_worker_in_the_end(
-    host: Host, point: str
-) -> None:
+def test_exactly_one_worker_remains_after_a_kill_during_start(host: Host, point: str) -> None:
     agent = host.start(FLOWCTL_FAILPOINT=f"{point}:kill")
     host.place()
     assert agent.wait(PATIENCE) == -signal.SIGKILL
@@ -102,7 +100,7 @@ def test_killed_in_the_middle_of_a_start_there_is_one_worker_in_the_end(
     assert host.living() == [pid] == (before or [pid])
 
 
-def test_a_change_of_the_code_replaces_the_worker_and_more_cpus_do_not(host: Host) -> None:
+def test_code_change_replaces_the_worker_and_scaling_does_not(host: Host) -> None:
     from msgspec.structs import replace
 
     host.start()
@@ -119,7 +117,7 @@ def test_a_change_of_the_code_replaces_the_worker_and_more_cpus_do_not(host: Hos
     assert host.living() == [new]
 
 
-def test_removed_means_gone(host: Host) -> None:
+def test_removed_deployment_is_cleaned_up(host: Host) -> None:
     host.start()
     host.place()
     host.runs()
@@ -129,7 +127,7 @@ def test_removed_means_gone(host: Host) -> None:
     host.until(lambda: host.store.fleet.workers() == [])
 
 
-def test_a_crash_loop_is_told_with_the_last_words(host: Host) -> None:
+def test_crash_loop_is_reported_with_the_last_output(host: Host) -> None:
     host.start(manner="crash")
     host.place()
     host.until(host.is_in(DeploymentStatus.ERROR))
@@ -138,7 +136,7 @@ def test_a_crash_loop_is_told_with_the_last_words(host: Host) -> None:
     assert reason.endswith("boom")
 
 
-def test_an_import_error_is_the_deployments_and_the_worker_stays(host: Host) -> None:
+def test_import_error_is_reported_on_the_deployment_and_the_worker_stays(host: Host) -> None:
     host.start(manner="broken")
     host.place()
     host.until(host.is_in(DeploymentStatus.ERROR))
@@ -165,7 +163,7 @@ def test_sigterm_leaves_the_workers(host: Host) -> None:
     assert host.store.fleet.agent("h1").status is AgentStatus.RUNNING
 
 
-def test_sigterm_ends_the_workers_where_that_was_asked_for(host: Host) -> None:
+def test_sigterm_stops_workers_when_configured(host: Host) -> None:
     agent = host.start("--stop-workers")
     host.place()
     host.runs()
@@ -179,7 +177,7 @@ def test_sigterm_ends_the_workers_where_that_was_asked_for(host: Host) -> None:
     assert list((run / "agentd-h1").iterdir()) == []
 
 
-def test_a_second_sigterm_waits_for_nobody(host: Host) -> None:
+def test_second_sigterm_exits_without_waiting(host: Host) -> None:
     agent = host.start("--stop-workers", manner="stubborn")
     host.place()
     host.runs()
@@ -190,7 +188,7 @@ def test_a_second_sigterm_waits_for_nobody(host: Host) -> None:
     assert host.living() == []
 
 
-def test_an_agent_that_is_asked_to_stop_says_goodbye(host: Host) -> None:
+def test_stop_request_ends_workers_and_marks_the_agent_stopped(host: Host) -> None:
     host.start()
     host.place()
     host.runs()
@@ -200,7 +198,7 @@ def test_an_agent_that_is_asked_to_stop_says_goodbye(host: Host) -> None:
     assert host.store.fleet.agent("h1").status is AgentStatus.STOPPED
 
 
-def test_a_second_agent_of_the_name_is_refused(host: Host) -> None:
+def test_second_agent_with_the_same_name_is_rejected(host: Host) -> None:
     first = host.start()
     host.until(lambda: host.store.fleet.agents() != [])
     host.start()
@@ -232,14 +230,14 @@ def test_a_database_without_a_schema_is_waited_for(tmp_path: Path) -> None:
         ("--interval", "nan"),
     ],
 )
-def test_options_that_cannot_be_used_are_told(host: Host, options: tuple[str, str]) -> None:
+def test_invalid_options_are_reported(host: Host, options: tuple[str, str]) -> None:
     assert host.start(*options).wait(PATIENCE) in {1, 2}
     said = host.log.read_text()
     assert options[1] in said or "must be" in said
     assert "Traceback" not in said
 
 
-def test_health_is_told_over_http(host: Host) -> None:
+def test_health_is_served_over_http(host: Host) -> None:
     port = free_port()
     host.start("--port", str(port))
     host.place()
@@ -261,7 +259,7 @@ def _read_until(listener: socket.socket, word: str) -> list[str]:
     return words
 
 
-def test_systemd_hears_from_it(host: Host) -> None:
+def test_agent_notifies_systemd(host: Host) -> None:
     address = str(host.settings.paths.run / "notify")
     listening: AbstractContextManager[socket.socket] = socket.socket(
         socket.AF_UNIX, socket.SOCK_DGRAM

@@ -38,7 +38,7 @@ def test_workers_are_kept_without_the_database(host: Host, postgres_server: Post
     host.until(lambda: [worker.pid for worker in host.store.fleet.workers()] == [new])
 
 
-def test_an_agent_that_starts_without_the_database_keeps_what_runs(
+def test_agent_started_without_the_database_keeps_running_workers(
     host: Host, postgres_server: PostgresServer
 ) -> None:
     host.start()

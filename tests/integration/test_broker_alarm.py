@@ -65,7 +65,7 @@ def save(control: Control) -> Socket:
 
 
 @pytest.mark.usefixtures("alarm")
-def test_an_alarm_shows_wherever_one_looks(home: Control) -> None:
+def test_alarm_is_shown_in_every_view(home: Control) -> None:
     said = "the broker accepts no messages: low on memory"
     assert any(said in problem for problem in status.read(home).problems)
     assert [each.text for each in doctor.examine(home) if each.grade == "fail"] == [said]

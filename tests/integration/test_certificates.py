@@ -69,7 +69,7 @@ def days_left(settings: Settings) -> dict[str, int]:
     }
 
 
-def test_the_broker_and_its_client(broker: str, tmp_path: Path) -> None:
+def test_expiry_of_broker_and_client_certificates_is_reported(broker: str, tmp_path: Path) -> None:
     settings = replace(load({"FLOWCTL_HOME": str(tmp_path)}), broker=broker)
     assert days_left(settings) == {
         "certificate of the broker": 10, "client certificate for the broker": 20,
@@ -80,7 +80,7 @@ def test_the_broker_and_its_client(broker: str, tmp_path: Path) -> None:
     assert days_left(named)["certificate of the broker"] == 30
 
 
-def test_the_database(tmp_path: Path) -> None:
+def test_expiry_of_the_database_certificate_is_reported(tmp_path: Path) -> None:
     server = PostgresServer()
     try:
         certificate, key = make(tmp_path, "server", 7)

@@ -18,8 +18,8 @@ from flowctl.clock import SystemClock
 from flowctl.config.settings import load
 from flowctl.model.networks.container import Container
 from flowctl.model.networks.flow import Source, SourceKind
+from tests.agent_transcript import assigned
 from tests.needs import need
-from tests.playbook import assigned
 from tests.servers.podman import Podman
 
 SCRIPT = """
@@ -41,7 +41,7 @@ class Later(SystemClock):
         return super().now() + self._ahead
 
 
-def test_it_runs_where_nothing_else_is(tmp_path: Path) -> None:
+def test_interpreter_runs_in_an_empty_image(tmp_path: Path) -> None:
     need(os.getuid() == 0, "chroot for root")
     log = BuildLog(tmp_path / "build.log")
     folder = Path(interpreter.prepare(tmp_path / "cache", log, SystemClock()))
@@ -57,7 +57,7 @@ def test_it_runs_where_nothing_else_is(tmp_path: Path) -> None:
     assert folder.stat().st_ino == made
 
 
-def test_it_is_kept_while_programs_use_it(
+def test_interpreter_is_kept_while_in_use(
     engine: Podman, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name, value in engine.environ.items():

@@ -46,7 +46,7 @@ def in_time(act: Callable[[], object]) -> None:
 
 @pytest.mark.postgres
 @pytest.mark.usefixtures("patient")
-def test_a_postgres_that_hangs_is_left_at_the_deadline(shared_postgres: PostgresServer) -> None:
+def test_hung_postgres_is_abandoned_at_the_deadline(shared_postgres: PostgresServer) -> None:
     store = open_store(shared_postgres.database())
     store.migrate()
     server = psutil.Process(int((shared_postgres.folder / "server.pid").read_text()))
@@ -97,7 +97,7 @@ def locked(control: Control) -> Iterator[Store]:
 
 
 @pytest.mark.usefixtures("patient")
-def test_a_locked_file_is_left_at_the_deadline(locked: Store) -> None:
+def test_wait_for_a_locked_file_ends_at_the_deadline(locked: Store) -> None:
     in_time(lambda: apply(locked, shop()))
 
 

@@ -61,7 +61,7 @@ def short_lease(monkeypatch: pytest.MonkeyPatch) -> str:
     return "6.0"
 
 
-def test_only_its_owner_can_read_it(broker: EmbeddedBroker, path: Path) -> None:
+def test_only_the_owner_can_read_the_file(broker: EmbeddedBroker, path: Path) -> None:
     with consuming(broker, "q"):
         publish(broker, "q", 1)
         found = [path, *path.parent.glob("broker.db*"), *path.parent.glob("*.sessions/*")]
@@ -69,7 +69,7 @@ def test_only_its_owner_can_read_it(broker: EmbeddedBroker, path: Path) -> None:
         assert [file for file in found if stat.S_IMODE(file.stat().st_mode) & 0o077] == []
 
 
-def test_it_leaves_nothing_but_its_file_and_two_locks(broker: EmbeddedBroker, path: Path) -> None:
+def test_only_the_file_and_two_locks_are_created(broker: EmbeddedBroker, path: Path) -> None:
     with consuming(broker, "q"):
         publish(broker, "q", 1)
     broker.close()
@@ -77,7 +77,7 @@ def test_it_leaves_nothing_but_its_file_and_two_locks(broker: EmbeddedBroker, pa
     assert files == ["broker.db", "broker.db.sessions", "turn", "write"]
 
 
-def test_nobody_is_told_before_it_is_on_the_disk(
+def test_publish_is_confirmed_only_after_the_disk_write(
     broker: EmbeddedBroker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     told: list[bool] = []
@@ -101,7 +101,7 @@ def test_nobody_is_told_before_it_is_on_the_disk(
     assert told == [False]
 
 
-def test_opening_once_more_keeps_the_locks_of_those_who_have_it_open(
+def test_reopening_keeps_the_locks_of_existing_users(
     broker: EmbeddedBroker, connect: Connect, path: Path
 ) -> None:
     publish(broker, "q", 1)
@@ -114,7 +114,7 @@ def test_opening_once_more_keeps_the_locks_of_those_who_have_it_open(
     assert [one.body for one in connect().peek("q")] == [b"0", b"1"]
 
 
-def test_many_may_make_the_file_at_once(path: Path, connect: Connect) -> None:
+def test_file_can_be_created_concurrently(path: Path, connect: Connect) -> None:
     brokers = [connect() for _ in range(8)]
     threads = [
         threading.Thread(target=broker.declare, args=([QueueSpec(name="q")],)) for broker in brokers
@@ -127,7 +127,7 @@ def test_many_may_make_the_file_at_once(path: Path, connect: Connect) -> None:
 
 
 @pytest.mark.process
-def test_a_hung_consumer_loses_its_messages_and_finds_its_tags_void(
+def test_hung_consumer_loses_its_messages_and_its_tags_become_invalid(
     broker: EmbeddedBroker, path: Path, short_lease: str
 ) -> None:
     bodies = publish(broker, "q", 5)
@@ -151,7 +151,7 @@ def test_a_hung_consumer_loses_its_messages_and_finds_its_tags_void(
 
 
 @pytest.mark.process
-def test_a_stop_shorter_than_the_lease_costs_nothing(broker: EmbeddedBroker, path: Path) -> None:
+def test_pause_shorter_than_the_lease_loses_nothing(broker: EmbeddedBroker, path: Path) -> None:
     publish(broker, "q", 1)
     program = Program("hold", f"embedded:///{path}", "q", "10", LEASE="600")
     try:
@@ -170,7 +170,7 @@ def test_a_stop_shorter_than_the_lease_costs_nothing(broker: EmbeddedBroker, pat
         program.kill()
 
 
-def test_a_file_that_was_removed_is_made_again_and_consumers_go_on(
+def test_deleted_file_is_recreated_and_consumers_continue(
     broker: EmbeddedBroker, connect: Connect, path: Path
 ) -> None:
     publish(broker, "q", 1)
@@ -189,7 +189,7 @@ def test_a_file_that_was_removed_is_made_again_and_consumers_go_on(
     until_ready(broker, "q", 2)
 
 
-def test_what_cannot_be_read_is_handed_over_as_broken(broker: EmbeddedBroker, path: Path) -> None:
+def test_unreadable_message_is_delivered_as_malformed(broker: EmbeddedBroker, path: Path) -> None:
     publish(broker, "q", 3)
     spoil(path, "UPDATE content SET properties = x'00ff' WHERE id = 1")
     spoil(
@@ -211,7 +211,7 @@ def spoil(path: Path, statement: str) -> None:
     connection.close()
 
 
-def test_a_file_that_is_no_database_is_told(connect: Connect, tmp_path: Path) -> None:
+def test_non_database_file_is_reported(connect: Connect, tmp_path: Path) -> None:
     other = tmp_path / "other.db"
     other.write_text("This is a letter, not a database. " * 50)
     with pytest.raises(BrokerUnavailable, match="not a database") as failure:
@@ -220,7 +220,7 @@ def test_a_file_that_is_no_database_is_told(connect: Connect, tmp_path: Path) ->
     assert other.read_text().startswith("This is a letter")
 
 
-def test_a_file_of_another_version_is_told(
+def test_file_of_another_version_is_reported(
     broker: EmbeddedBroker, connect: Connect, path: Path
 ) -> None:
     broker.close()
@@ -229,15 +229,13 @@ def test_a_file_of_another_version_is_told(
         connect().check()
 
 
-def test_a_folder_that_cannot_be_made_is_told(connect: Connect, tmp_path: Path) -> None:
+def test_uncreatable_folder_is_reported(connect: Connect, tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     with pytest.raises(BrokerUnavailable, match="embedded broker"):
         connect(tmp_path / "file" / "broker.db").check()
 
 
-def test_a_file_that_somebody_locks_is_unavailable_and_then_works_again(
-    broker: EmbeddedBroker, path: Path
-) -> None:
+def test_locked_file_is_unavailable_until_unlocked(broker: EmbeddedBroker, path: Path) -> None:
     other = sqlite3.connect(path, isolation_level=None)
     other.execute("BEGIN IMMEDIATE")
     with pytest.raises(BrokerUnavailable):
@@ -298,7 +296,7 @@ def publish_big(broker: EmbeddedBroker) -> None:
     broker.publish([outgoing("q", b"x" * 100_000)])
 
 
-def test_waiting_costs_next_to_nothing(broker: EmbeddedBroker) -> None:
+def test_idle_waiting_is_cheap(broker: EmbeddedBroker) -> None:
     with consuming(broker, "q") as inbox:
         publish(broker, "q", 1)
         inbox.wait(1)
@@ -318,7 +316,7 @@ def busy(name: str) -> float:
     return sum(map(time.clock_gettime, clocks))
 
 
-def test_a_mistake_hurts_nobody_else(broker: EmbeddedBroker) -> None:
+def test_failed_operation_does_not_affect_others(broker: EmbeddedBroker) -> None:
     odd = outgoing("\ud800")
     futures = [broker.publish_soon([one]) for one in (outgoing("q"), odd, outgoing("q"))]
     assert isinstance(futures[1].exception(PATIENCE), UnicodeEncodeError | PublishFailed)
@@ -335,7 +333,7 @@ def test_a_long_body_is_not_copied_by_each_delivery(broker: EmbeddedBroker, path
     assert path.with_name("broker.db-wal").stat().st_size < 17_000_000
 
 
-def test_a_backlog_that_is_gone_gives_its_space_back(
+def test_drained_backlog_frees_disk_space(
     broker: EmbeddedBroker, path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(delivery_thread, "MAX_FREE_PAGES", 100)
@@ -353,7 +351,7 @@ def pages(path: Path) -> int:
     return count
 
 
-def test_numbers_agree_with_the_rows_after_everything(
+def test_counters_match_the_rows_after_all_operations(
     broker: EmbeddedBroker, connect: Connect, path: Path
 ) -> None:
     broker.declare([QueueSpec(name="t", ttl=0.1, dead_letter="d"), QueueSpec(name="d")])

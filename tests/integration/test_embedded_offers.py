@@ -91,7 +91,7 @@ def test_the_reply_confirms_a_message_that_is_never_written(path, worker, sender
     assert (written(path), depth(worker, "q")) == (0, Depth())
 
 
-def test_an_acknowledgement_confirms_it(path, worker, sender):
+def test_acknowledgement_confirms_an_offer(path, worker, sender):
     with consuming(worker, "q", ack=True) as inbox:
         assert sender.offer_soon(sender.call()).result(PATIENCE) is None
     assert (inbox.bodies(), sender.replies, written(path)) == (["1"], [], 0)
@@ -227,7 +227,7 @@ def test_offers_count_against_the_prefetch(worker, sender):
         assert depth(worker, "q").ready == 0
 
 
-def test_what_cannot_be_offered_is_left_unchanged(worker, sender):
+def test_unofferable_messages_are_left_unchanged(worker, sender):
     calls = [
         sender.call(keyed=True),
         sender.call(again=True),

@@ -153,7 +153,7 @@ assert os.waitpid(child, 0)[1] == 0
 
 
 @pytest.mark.parametrize("way", ["python", "c"])
-def test_what_a_child_writes_outlasts_its_parent(store: Store, queue: str, way: str) -> None:
+def test_child_writes_outlive_the_parent(store: Store, queue: str, way: str) -> None:
     _run(_PARENT_ENDS_FIRST, way, queue)
     _is_there(store, queue, "before", "child", "parent", "child, alone")
 
@@ -179,7 +179,7 @@ with open_control(load()) as control:
 """
 
 
-def test_a_child_that_ends_leaves_the_connections_of_its_parent(store: Store, queue: str) -> None:
+def test_child_exit_keeps_parent_connections_open(store: Store, queue: str) -> None:
     _run(_CHILD_ENDS_FIRST, "python", queue)
     _is_there(store, queue, "before", "parent 0", "child 1", "parent 1", "child 2", "parent 2")
 
@@ -213,7 +213,7 @@ with open_control(load()) as control:
 """
 
 
-def test_threads_at_work_during_a_fork_hang_no_child(store: Store, queue: str) -> None:
+def test_active_threads_during_a_fork_do_not_hang_the_child(store: Store, queue: str) -> None:
     # The C library hangs in a child that was forked while another thread looked up a host.
     is_remote = os.environ["FLOWCTL_BROKER"].startswith("amqp")
     parent = int(_run(_BUSY, "connected" if is_remote else "cold", queue))
@@ -291,5 +291,5 @@ def shop(store: Store, tmp_path: Path) -> Iterator[str]:
 
 
 @pytest.mark.parametrize("way", ["python", "c"])
-def test_a_child_calls_and_gets_its_own_answers(shop: str, way: str) -> None:
+def test_child_calls_and_receives_its_own_replies(shop: str, way: str) -> None:
     _run(_CALLS, way, shop)

@@ -26,7 +26,7 @@ def test_a_module_is_read_without_running_it(
         image_code.read_module("localhost/missing", "shop.price")
 
 
-def test_a_host_without_an_engine_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_host_without_an_engine_reports_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", "/nowhere")
     with pytest.raises(InvalidInput, match="neither podman nor docker"):
         image_code.read_module("localhost/shop", "shop.price")

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.process
 
 @pytest.mark.parametrize("daemon", ["agentd", "schedulerd"])
 @pytest.mark.parametrize("is_journal", [True, False], ids=["journal", "inherited-variable"])
-def test_a_daemon_copies_to_a_file_what_goes_to_the_journal(
+def test_daemon_copies_journal_output_to_a_file(
     daemon: str, is_journal: bool, tmp_path: Path
 ) -> None:
     cluster = Cluster(tmp_path)

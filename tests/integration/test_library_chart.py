@@ -22,7 +22,7 @@ def test_numbers_are_kept() -> None:
             show(value)
 
 
-def test_numbers_are_read_as_people_write_them(capsys: pytest.CaptureFixture[str]) -> None:
+def test_human_formatted_numbers_are_parsed(capsys: pytest.CaptureFixture[str]) -> None:
     show = load("chart")["show"]
     texts = ("12,5", "0,125", "1.234,5", "-1,234.5", "1\u00a0234,5", "1,234,567", "1.234")
     assert list(map(show, texts)) == [12.5, 0.125, 1234.5, -1234.5, 1234.5, 1234567, 1.234]

@@ -90,7 +90,7 @@ def test_only_a_repeated_call_has_the_same_message_id(server: MailServer) -> Non
     ["Report\n", "=?utf-8?q?a=0D=0ABcc:_x@test?=", " ü  " * 40, "x" * 1200, "a\0b", "a  b " * 40],
     ids=range(6),
 )
-def test_a_subject_stays_the_text_that_it_is(server: MailServer, subject: str) -> None:
+def test_subject_is_kept_verbatim(server: MailServer, subject: str) -> None:
     send({"subject": subject, "text": "Grüße"})
     mail = server.mail()
     assert (mail["Subject"], mail.get_content().strip()) == (subject.rstrip("\n"), "Grüße")
@@ -112,7 +112,7 @@ def test_a_subject_stays_the_text_that_it_is(server: MailServer, subject: str) -
         ({"to": "zoë@test"}, "only addresses in ASCII"),
     ],
 )
-def test_nothing_is_left_out(server: MailServer, message: object, error: str) -> None:
+def test_invalid_message_sends_no_mail(server: MailServer, message: object, error: str) -> None:
     with pytest.raises(ValueError, match=error):
         send(message)
     assert server.recipients == []
@@ -153,7 +153,7 @@ def test_addresses_beyond_ascii_need_smtputf8(server: MailServer) -> None:
         ("data", "", RuntimeError, "may have been delivered"),
     ],
 )
-def test_only_what_was_not_delivered_is_repeated(
+def test_only_undelivered_mail_is_retried(
     server: MailServer, command: str, reply: str, error: type[Exception], message: str
 ) -> None:
     server.replies[command] = reply
@@ -162,6 +162,6 @@ def test_only_what_was_not_delivered_is_repeated(
     assert len(server.contents) == (command == "data")
 
 
-def test_a_failure_after_the_delivery_is_none(server: MailServer) -> None:
+def test_error_after_delivery_is_not_a_failure(server: MailServer) -> None:
     server.replies["quit"] = ""
     assert send("a") == ["ana@test"]

@@ -119,7 +119,7 @@ def test_repeated_headers_keep_all_values() -> None:
     ],
     ids=range(14),
 )  # fmt: skip
-def test_what_is_incomplete_or_refused_fails(
+def test_incomplete_or_rejected_responses_fail(
     sent: bytes, error: type[Exception], message: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(http_exchange, "LARGEST", 100)

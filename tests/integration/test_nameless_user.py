@@ -37,7 +37,7 @@ def run(words: list[str], **variables: str) -> subprocess.CompletedProcess[str]:
 
 
 @pytest.mark.parametrize("program", PROGRAMS)
-def test_without_a_home_one_sentence_names_the_variable(program: str) -> None:
+def test_missing_home_error_names_the_variable(program: str) -> None:
     done = run(PROGRAMS[program])
     assert done.returncode != 0
     sentence = next(line for line in done.stderr.splitlines() if "user 12345" in line)
@@ -45,7 +45,7 @@ def test_without_a_home_one_sentence_names_the_variable(program: str) -> None:
     assert ("Traceback" in done.stderr) is (program == "python")
 
 
-def test_flowctl_home_is_all_that_is_needed(tmp_path: Path) -> None:
+def test_flowctl_home_alone_is_sufficient(tmp_path: Path) -> None:
     done = run(PROGRAMS["flowctl"], FLOWCTL_HOME=str(tmp_path / "home"))
     assert (done.returncode, done.stderr) == (0, "")
     assert str(tmp_path / "home") in done.stdout

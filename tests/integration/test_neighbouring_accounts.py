@@ -195,7 +195,7 @@ def test_a_copy_takes_over_the_roles_of_a_dropped_original(both: list[Installati
     assert original.team.owner.accounts.manager(NAME) == f"database {copy.team.database}"
 
 
-def test_roles_of_an_earlier_version_belong_to_who_set_them_up(both: list[Installation]) -> None:
+def test_roles_of_an_earlier_version_belong_to_their_creator(both: list[Installation]) -> None:
     original, copy = both
     original.team.superuser(f"COMMENT ON ROLE {NAME} IS '{account_roles.MARK}'")
     before = original.login()

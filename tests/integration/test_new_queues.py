@@ -18,7 +18,7 @@ pytestmark = pytest.mark.rabbit
 SOCKETS = [f"s{number}" for number in range(20)]
 
 
-def test_a_queue_that_is_being_created_is_not_taken_for_a_full_one(
+def test_queue_being_created_is_not_mistaken_for_a_full_one(
     rabbit_url: str, tmp_path: Path
 ) -> None:
     settings = load({"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_BROKER": rabbit_url})

@@ -19,7 +19,7 @@ def test_an_image_with_python_and_one_without(engine: Podman) -> None:
         engine.run(*run, engine.bare_image, "python3")
 
 
-def test_nothing_is_left(engine: Podman) -> None:
+def test_closing_the_engine_stops_its_containers(engine: Podman) -> None:
     other = Podman()
     name = other.run("run", "--detach", "--network", "none", other.bare_image, "sleep", "1000")
     pid = other.run("inspect", "--format", "{{.State.Pid}}", name)

@@ -67,7 +67,7 @@ def test_new_calls_take_one_statement(store: Store, transactions: list[Mode]) ->
     assert state_of(store) == (2, ["c1", "c2", "c3"], [])
 
 
-def test_what_is_on_record_takes_the_way_of_many_statements(
+def test_recorded_calls_use_the_multi_statement_path(
     store: Store, transactions: list[Mode]
 ) -> None:
     store.traffic.recorder.commit([finished("c1", worker="a")])

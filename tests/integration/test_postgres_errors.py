@@ -46,7 +46,7 @@ def test_an_id_that_no_index_can_hold_is_bad_input(store: Store) -> None:
     ],
     ids=lambda value: str(value)[:50],
 )
-def test_only_what_a_retry_can_cure_is_unavailable(
+def test_only_retryable_errors_count_as_unavailable(
     postgres_url: str, sql: str, is_final: bool
 ) -> None:
     driver = PostgresDriver(postgres_url)

@@ -46,7 +46,7 @@ def store(url: str) -> Iterator[Store]:
     opened.close()
 
 
-def test_a_restart_between_two_questions_is_not_noticed(
+def test_restart_between_two_queries_is_transparent(
     store: Store, postgres_server: PostgresServer
 ) -> None:
     apply(store, shop())
@@ -65,7 +65,7 @@ def patient(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("patient")
-def test_a_crash_in_the_middle_repeats_the_whole_unit(
+def test_crash_during_a_transaction_retries_all_of_it(
     store: Store, postgres_server: PostgresServer
 ) -> None:
     apply(store, shop())
@@ -84,7 +84,7 @@ def test_a_crash_in_the_middle_repeats_the_whole_unit(
     assert store.revision() == before + 2
 
 
-def test_an_outage_is_told_in_time_and_ends_by_itself(
+def test_outage_is_reported_promptly_and_recovers_automatically(
     store: Store, postgres_server: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # Long enough for a second try: the first may still hear how the server said goodbye.
@@ -164,7 +164,7 @@ class _DeafCursor:
 
 
 @pytest.mark.parametrize("before", [False, True])
-def test_a_lost_answer_to_a_commit_does_nothing_twice(
+def test_lost_commit_response_does_not_duplicate_writes(
     store: Store, monkeypatch: pytest.MonkeyPatch, before: bool
 ) -> None:
     """Neither when the server had committed, nor when the COMMIT never reached it."""
@@ -187,7 +187,7 @@ def test_a_lost_answer_to_a_commit_does_nothing_twice(
         store.flows.request("shop", "parse", Desired.RUNNING, receipt=read.receipt)
 
 
-def test_a_server_that_stands_still_when_asked_for_a_lost_answer_is_left(
+def test_server_that_hangs_during_the_commit_status_check_is_abandoned(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     apply(store, shop())
@@ -215,7 +215,7 @@ def test_a_server_that_stands_still_when_asked_for_a_lost_answer_is_left(
     assert store.flows.processor("parse").restarts == 1
 
 
-def test_nobody_claims_to_know_what_a_server_did_that_does_not_come_back(
+def test_commit_outcome_is_unknown_if_the_server_stays_down(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     apply(store, shop())
@@ -238,7 +238,7 @@ def test_nobody_claims_to_know_what_a_server_did_that_does_not_come_back(
     assert store.flows.processor("parse").requested_status is Desired.PAUSED
 
 
-def test_a_lost_answer_to_a_hot_commit_loses_no_win(
+def test_lost_response_to_a_fast_path_commit_keeps_the_winners(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     store.revision()
@@ -255,7 +255,7 @@ def test_a_lost_answer_to_a_hot_commit_loses_no_win(
     assert len(store.dump()["outbox"]) == 1
 
 
-def test_a_connection_that_is_cut_is_made_anew(
+def test_dropped_connection_is_reopened(
     url: str, store: Store, postgres_server: PostgresServer
 ) -> None:
     proxy = Proxy(postgres_server.port)
@@ -273,7 +273,7 @@ def test_a_connection_that_is_cut_is_made_anew(
         proxy.close()
 
 
-def test_every_unit_may_have_another_connection(
+def test_each_transaction_may_use_a_different_connection(
     store: Store, postgres_server: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """As behind a transaction pooler: nothing may rest on the session."""
@@ -287,7 +287,7 @@ def test_every_unit_may_have_another_connection(
     assert store.fleet.snapshot().revision == 1
 
 
-def test_a_session_in_which_somebody_listened_fills_no_memory(store: Store) -> None:
+def test_session_used_for_listen_does_not_accumulate_memory(store: Store) -> None:
     """As a transaction pooler lends it."""
     apply(store, shop())
     database = store._database
@@ -298,7 +298,7 @@ def test_a_session_in_which_somebody_listened_fills_no_memory(store: Store) -> N
     assert not database.run(lambda: len(database.cursor().connection.notifies), Mode.READ)
 
 
-def test_nothing_is_left_in_the_session(store: Store) -> None:
+def test_no_session_state_is_left_behind(store: Store) -> None:
     apply(store, shop())
     store.traffic.recorder.commit([finished("c1")])
 
@@ -314,7 +314,7 @@ def test_nothing_is_left_in_the_session(store: Store) -> None:
     assert store._database.run(look, Mode.READ) == []
 
 
-def test_a_server_that_stands_still_is_left(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_hung_server_is_abandoned(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     apply(store, shop())
     monkeypatch.setattr("flowctl.state.backends.statement_timeout.LIMIT", 2.0)
 
@@ -331,7 +331,7 @@ def test_a_server_that_stands_still_is_left(store: Store, monkeypatch: pytest.Mo
     assert store._database.run(backend, Mode.READ) != pid
 
 
-def test_two_units_that_lock_each_other_out_both_end(store: Store, url: str) -> None:
+def test_deadlocked_transactions_both_finish(store: Store, url: str) -> None:
     apply(store, shop())
     other = open_store(url)
     both = threading.Barrier(2)
@@ -365,7 +365,7 @@ def _touch(store: Store, name: str) -> None:
     ("path", "said"),
     [("nodb", "does not exist"), ("?no_such_option=1", "invalid URI query parameter")],
 )
-def test_a_wrong_address_is_told_at_once(
+def test_wrong_address_is_reported_immediately(
     postgres_server: PostgresServer, path: str, said: str
 ) -> None:
     url = postgres_server.url_of("x").removesuffix("x") + path
@@ -386,7 +386,7 @@ def test_a_refused_user_is_denied_and_may_be_let_in_later(postgres_server: Postg
         postgres_server.query("DROP ROLE nobody")
 
 
-def test_a_database_that_is_put_in_place_anew_was_only_away(
+def test_recreated_database_counts_as_a_temporary_outage(
     store: Store, url: str, postgres_server: PostgresServer
 ) -> None:
     apply(store, shop())
@@ -402,7 +402,7 @@ def test_a_database_that_is_put_in_place_anew_was_only_away(
     assert store.revision() == 1
 
 
-def test_a_password_is_never_told(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_password_is_never_shown(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("flowctl.state.db.database.PATIENCE", 0.0)
     store = open_store(f"postgresql://me:s3cret-canary@127.0.0.1:{free_port()}/x")
     with pytest.raises(StateUnavailable) as caught:
@@ -411,7 +411,7 @@ def test_a_password_is_never_told(monkeypatch: pytest.MonkeyPatch) -> None:
     assert "me:***@127.0.0.1" in str(caught.value)
 
 
-def test_whoever_listens_hears_again_after_a_restart(
+def test_listeners_resume_after_a_restart(
     store: Store, url: str, postgres_server: PostgresServer
 ) -> None:
     told = threading.Event()

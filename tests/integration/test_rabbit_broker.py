@@ -60,19 +60,19 @@ def ids(inbox: Inbox) -> list[str]:
     return [delivery.message.id for delivery in inbox.all]
 
 
-def test_it_says_what_it_is_without_the_password(broker: RabbitBroker) -> None:
+def test_description_omits_the_password(broker: RabbitBroker) -> None:
     line = broker.check()
     assert re.match(r"RabbitMQ \d+\.\d+\.\d+, ", line)
     assert "cluster flowctl-tests" in line
     assert PASSWORD not in line
 
 
-def test_another_length_is_a_mismatch(broker: RabbitBroker, queue: str) -> None:
+def test_different_queue_length_is_a_mismatch(broker: RabbitBroker, queue: str) -> None:
     with pytest.raises(QueueMismatch, match="x-max-length"):
         broker.declare([QueueSpec(name=queue, max_length=3)])
 
 
-def test_a_wrong_password_is_told_at_once_and_never_repeated(
+def test_wrong_password_is_reported_immediately_and_never_shown(
     rabbit_url: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.DEBUG)
@@ -90,7 +90,7 @@ def test_a_wrong_password_is_told_at_once_and_never_repeated(
     assert wrong not in str(caught.value)
 
 
-def test_a_broker_that_is_not_there_is_unavailable_within_the_timeout() -> None:
+def test_absent_broker_is_unavailable_within_the_timeout() -> None:
     broker = RabbitBroker(f"amqp://me:x@127.0.0.1:{free_port()}/")
     try:
         with pytest.raises(BrokerUnavailable):  # from here on it is known why
@@ -101,9 +101,7 @@ def test_a_broker_that_is_not_there_is_unavailable_within_the_timeout() -> None:
         broker.close()
 
 
-def test_a_failed_question_hurts_no_consumer_and_no_publisher(
-    broker: RabbitBroker, queue: str
-) -> None:
+def test_failed_request_affects_no_consumer_or_publisher(broker: RabbitBroker, queue: str) -> None:
     inbox = Inbox()
     subscription = broker.consume(
         [queue], prefetch=5, on_delivery=inbox.on_delivery, on_state=inbox.on_state
@@ -119,12 +117,12 @@ def test_a_failed_question_hurts_no_consumer_and_no_publisher(
     subscription.close()
 
 
-def test_consuming_what_is_not_there_is_an_error(broker: RabbitBroker) -> None:
+def test_consuming_a_missing_queue_is_an_error(broker: RabbitBroker) -> None:
     with pytest.raises(NotFound, match="no-such-queue"):
         broker.consume(["no-such-queue"], prefetch=1, on_delivery=Inbox().on_delivery)
 
 
-def test_delayed_messages_of_a_deleted_queue_hold_up_nobody(
+def test_delayed_messages_of_a_deleted_queue_block_no_others(
     broker: RabbitBroker, rabbit_url: str, queue: str
 ) -> None:
     """With at-least-once dead letters, 32 that cannot be routed would stop their whole level."""
@@ -140,7 +138,7 @@ def test_delayed_messages_of_a_deleted_queue_hold_up_nobody(
     broker.purge(LOST)
 
 
-def test_what_expired_says_why_and_where_it_was(broker: RabbitBroker) -> None:
+def test_expired_message_records_its_reason_and_original_queue(broker: RabbitBroker) -> None:
     name = f"test.short.{new_id()[:8]}"
     broker.declare([QueueSpec(name=name + ".dead")])
     broker.declare([QueueSpec(name=name, ttl=0.1, dead_letter=name + ".dead")])
@@ -152,7 +150,7 @@ def test_what_expired_says_why_and_where_it_was(broker: RabbitBroker) -> None:
         broker.delete(one, if_empty=False)
 
 
-def test_looking_keeps_the_order_and_flags_what_was_seen(broker: RabbitBroker, queue: str) -> None:
+def test_peek_keeps_the_order_and_flags_peeked_messages(broker: RabbitBroker, queue: str) -> None:
     sent = [outgoing(queue) for _ in range(10)]
     broker.publish(sent)
     for _ in range(2):
@@ -170,7 +168,7 @@ def test_looking_keeps_the_order_and_flags_what_was_seen(broker: RabbitBroker, q
     subscription.close()
 
 
-def test_a_move_that_fails_leaves_all_where_they_are(broker: RabbitBroker, queue: str) -> None:
+def test_failed_move_leaves_all_messages_in_place(broker: RabbitBroker, queue: str) -> None:
     sent = [outgoing(queue) for _ in range(5)]
     broker.publish(sent)
     with pytest.raises(PublishFailed):
@@ -178,7 +176,7 @@ def test_a_move_that_fails_leaves_all_where_they_are(broker: RabbitBroker, queue
     until(lambda: [m.id for m in broker.peek(queue)] == [o.message.id for o in sent])
 
 
-def test_a_move_of_many_goes_in_order(broker: RabbitBroker, queue: str) -> None:
+def test_bulk_move_keeps_the_order(broker: RabbitBroker, queue: str) -> None:
     target = queue + ".target"
     broker.declare([QueueSpec(name=target)])
     sent = [outgoing(queue) for _ in range(230)]
@@ -190,9 +188,7 @@ def test_a_move_of_many_goes_in_order(broker: RabbitBroker, queue: str) -> None:
     broker.delete(target, if_empty=False)
 
 
-def test_a_message_that_is_none_of_ours_is_handed_over_raw(
-    broker: RabbitBroker, queue: str, raw: Any
-) -> None:
+def test_foreign_message_is_delivered_raw(broker: RabbitBroker, queue: str, raw: Any) -> None:
     bad = pika.BasicProperties(message_id="bad", headers={"x-fc-attempt": "three"})
     raw.basic_publish("", queue, b"{", bad)
     raw.basic_publish("", queue, b"7")
@@ -242,7 +238,9 @@ def test_all_busy_queues_get_a_share(broker: RabbitBroker, queue: str) -> None:
         broker.delete(name, if_empty=False)
 
 
-def test_a_deleted_queue_comes_back_and_goes_on(broker: RabbitBroker, queue: str, raw: Any) -> None:
+def test_deleted_queue_is_recreated_and_consumption_continues(
+    broker: RabbitBroker, queue: str, raw: Any
+) -> None:
     inbox = Inbox()
     subscription = broker.consume(
         [queue], prefetch=5, on_delivery=inbox.on_delivery, on_state=inbox.on_state
@@ -262,7 +260,7 @@ def test_a_deleted_queue_comes_back_and_goes_on(broker: RabbitBroker, queue: str
     subscription.close()
 
 
-def test_a_dropped_queue_gives_back_and_its_acks_still_count(
+def test_dropped_queue_requeues_messages_and_its_acks_still_count(
     broker: RabbitBroker, queue: str
 ) -> None:
     other = queue + ".other"
@@ -280,7 +278,7 @@ def test_a_dropped_queue_gives_back_and_its_acks_still_count(
     until(lambda: broker.delete(other))
 
 
-def test_after_close_it_says_so(rabbit_url: str) -> None:
+def test_use_after_close_reports_the_closed_broker(rabbit_url: str) -> None:
     broker = RabbitBroker(rabbit_url)
     broker.check()
     broker.close()
@@ -289,7 +287,7 @@ def test_after_close_it_says_so(rabbit_url: str) -> None:
         broker.publish([outgoing("q")])
 
 
-def test_a_window_that_grows_and_shrinks_never_hoards(broker: RabbitBroker, queue: str) -> None:
+def test_resized_window_never_holds_excess_messages(broker: RabbitBroker, queue: str) -> None:
     broker.publish([outgoing(queue) for _ in range(40)])
     inbox = Inbox()
     subscription = broker.consume([queue], prefetch=3, on_delivery=inbox.on_delivery)
@@ -310,9 +308,7 @@ def test_a_window_that_grows_and_shrinks_never_hoards(broker: RabbitBroker, queu
     subscription.close()
 
 
-def test_a_closed_window_does_not_get_the_same_again_and_again(
-    broker: RabbitBroker, queue: str
-) -> None:
+def test_closed_window_causes_no_redelivery_loop(broker: RabbitBroker, queue: str) -> None:
     others = [f"{queue}.{number}" for number in range(30)]
     broker.declare([QueueSpec(name=name) for name in others])
     inbox, later = Inbox(), Inbox()
@@ -329,9 +325,7 @@ def test_a_closed_window_does_not_get_the_same_again_and_again(
     subscription.close()
 
 
-def test_a_dropped_queue_does_not_get_the_same_again_and_again(
-    broker: RabbitBroker, queue: str
-) -> None:
+def test_dropped_queue_causes_no_redelivery_loop(broker: RabbitBroker, queue: str) -> None:
     others = [f"{queue}.{number}" for number in range(30)]
     broker.declare([QueueSpec(name=name) for name in others])
     inbox, later = Inbox(), Inbox()
@@ -349,7 +343,7 @@ def test_a_dropped_queue_does_not_get_the_same_again_and_again(
     subscription.close()
 
 
-def test_consuming_nothing_waits_for_queues_to_come(broker: RabbitBroker, queue: str) -> None:
+def test_empty_subscription_waits_for_queues(broker: RabbitBroker, queue: str) -> None:
     inbox = Inbox()
     subscription = broker.consume([], prefetch=3, on_delivery=inbox.on_delivery)
     broker.publish([outgoing(queue)])

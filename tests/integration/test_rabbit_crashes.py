@@ -90,7 +90,7 @@ def test_a_kill_under_traffic_loses_nothing_confirmed(
     assert repeats <= 50 + 512
 
 
-def test_a_queue_is_there_for_good_once_it_was_declared(
+def test_declared_queue_is_durable(
     rabbit_server: RabbitServer, broker: RabbitBroker, queue: str
 ) -> None:
     """RabbitMQ that crashes loses the messages of a quorum queue younger than half a second."""
@@ -101,7 +101,7 @@ def test_a_queue_is_there_for_good_once_it_was_declared(
     assert sorted(one.body.decode() for one in broker.peek(queue)) == sorted(bodies)
 
 
-def test_an_orderly_restart_is_survived_by_everything_that_waits(
+def test_queued_messages_survive_an_orderly_restart(
     rabbit_server: RabbitServer, broker: RabbitBroker, queue: str
 ) -> None:
     with consuming(broker, queue) as inbox:
@@ -122,7 +122,7 @@ def test_an_orderly_restart_is_survived_by_everything_that_waits(
     assert all(one.tag[0] > first[0].tag[0] for one in again)
 
 
-def test_a_broker_that_is_away_is_told_at_the_end_of_the_timeout(
+def test_unreachable_broker_is_reported_after_the_timeout(
     rabbit_server: RabbitServer,
     broker: RabbitBroker,
     queue: str,
@@ -142,7 +142,7 @@ def test_a_broker_that_is_away_is_told_at_the_end_of_the_timeout(
 
 
 @pytest.mark.usefixtures("quick_ears")
-def test_a_hung_broker_is_noticed_and_all_goes_on_when_it_wakes(
+def test_hung_broker_is_detected_and_work_resumes_on_recovery(
     rabbit_server: RabbitServer, broker: RabbitBroker, queue: str
 ) -> None:
     inbox = Inbox(ack=True)

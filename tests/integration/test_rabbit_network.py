@@ -45,7 +45,7 @@ def queue(broker: RabbitBroker) -> Iterator[str]:
     broker.delete(name, if_empty=False)
 
 
-def test_a_cut_is_mended_and_all_comes_again(
+def test_dropped_connection_recovers_and_messages_are_redelivered(
     broker: RabbitBroker, proxy: Proxy, queue: str
 ) -> None:
     with consuming(broker, queue) as inbox:
@@ -65,7 +65,7 @@ def test_a_cut_is_mended_and_all_comes_again(
     assert all(one.redelivered for one in inbox.all[5:])
 
 
-def test_publishes_go_on_through_repeated_cuts(
+def test_publishing_continues_through_repeated_disconnects(
     broker: RabbitBroker, proxy: Proxy, queue: str
 ) -> None:
     futures = []
@@ -79,7 +79,7 @@ def test_publishes_go_on_through_repeated_cuts(
 
 
 @pytest.mark.usefixtures("quick_ears")
-def test_a_silent_network_is_given_up_and_replaced(
+def test_silent_connection_is_abandoned_and_replaced(
     broker: RabbitBroker, proxy: Proxy, queue: str
 ) -> None:
     with consuming(broker, queue) as inbox:
@@ -92,7 +92,7 @@ def test_a_silent_network_is_given_up_and_replaced(
         inbox.wait_body("swallowed")
 
 
-def test_a_refusing_network_is_tried_until_it_opens(
+def test_refused_connection_is_retried_until_it_succeeds(
     broker: RabbitBroker, proxy: Proxy, queue: str
 ) -> None:
     with consuming(broker, queue) as inbox:

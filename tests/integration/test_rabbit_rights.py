@@ -72,7 +72,7 @@ ACTS: dict[str, Callable[[RabbitBroker, str], object]] = {
     ],
     ids=["default exchange", "write", "configure", "configure queue", "read queue"],
 )
-def test_each_act_names_the_missing_right(
+def test_each_operation_names_the_missing_permission(
     user: Callable[..., RabbitBroker], shared_rabbit: RabbitServer, queue: str,
     rights: dict[str, str], resource: str, acts: list[str],
 ) -> None:  # fmt: skip

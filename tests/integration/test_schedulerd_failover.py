@@ -143,7 +143,7 @@ def beat(control: Control, name: str, cpus: int = 4) -> Agent:
     )
 
 
-def test_a_killed_leader_is_followed_within_its_lease(
+def test_killed_leader_is_replaced_within_its_lease(
     control: Control, schedulers: Schedulers
 ) -> None:
     schedulers.start()
@@ -206,7 +206,7 @@ def test_due_times_fire_once_through_failovers(control: Control, schedulers: Sch
 
 
 @pytest.mark.parametrize("point", ["scheduler.fired:kill:2", "scheduler.placed:kill:1"])
-def test_a_crash_in_each_window_costs_nothing(
+def test_crash_in_each_window_loses_nothing(
     control: Control, schedulers: Schedulers, point: str
 ) -> None:
     declare(control, ticking(every=1, catchup=Catchup.ALL))
@@ -242,7 +242,7 @@ def test_a_timer_survives_a_crash_while_it_fires(
     assert flags == ([True] if "fired" in point else [False, True])
 
 
-def test_a_silent_agent_is_lost_and_what_it_had_moves(
+def test_silent_agent_is_marked_lost_and_its_deployments_move(
     control: Control, schedulers: Schedulers
 ) -> None:
     declare(control, ProcessorSpec(name="parse", source=SOURCE, cpus=2))
@@ -258,7 +258,7 @@ def test_a_silent_agent_is_lost_and_what_it_had_moves(
     assert beat(control, "a1").status is AgentStatus.RUNNING
 
 
-def test_planners_that_race_never_overfill(control: Control) -> None:
+def test_racing_planners_never_overcommit(control: Control) -> None:
     for number in range(4):
         beat(control, f"a{number}", cpus=3)
     specs = [ProcessorSpec(name=f"p{n}", source=SOURCE, cpus=2) for n in range(9)]
@@ -283,7 +283,9 @@ def test_planners_that_race_never_overfill(control: Control) -> None:
     assert sum(deployment.cpus for deployment in control.store.fleet.deployments()) == 12
 
 
-def test_it_waits_for_the_schema_and_says_so(schedulers: Schedulers, control: Control) -> None:
+def test_scheduler_waits_for_the_schema_and_logs_it(
+    schedulers: Schedulers, control: Control
+) -> None:
     control.store.drop()
     schedulers.start()
     if control.settings.state.startswith("sqlite:"):  # one machine's own: nobody has to make it
@@ -294,7 +296,7 @@ def test_it_waits_for_the_schema_and_says_so(schedulers: Schedulers, control: Co
     leader(control, schedulers)
 
 
-def test_every_cycle_ends_in_a_sentence(control: Control, schedulers: Schedulers) -> None:
+def test_every_cycle_logs_a_summary(control: Control, schedulers: Schedulers) -> None:
     beat(control, "a1")
     declare(control, ProcessorSpec(name="parse", source=SOURCE, cpus=6))
     schedulers.start()

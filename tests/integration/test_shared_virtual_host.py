@@ -71,7 +71,7 @@ def isolation(cluster: Cluster) -> list[tuple[str, str]]:
     return [(item["grade"], item["said"]) for item in items if item["check"] == "isolation"]
 
 
-def test_what_accounts_can_use_of_other_applications_is_named(cluster: Cluster) -> None:
+def test_foreign_resources_accessible_to_accounts_are_listed(cluster: Cluster) -> None:
     assert isolation(cluster) == []
     agent, said = add(cluster, "shared_host", "--role", "agent")
     assert "warning" not in said

@@ -57,7 +57,7 @@ for n in count():
 """
 
 
-def test_what_a_killed_writer_was_told_is_there(store: Store, path: Path) -> None:
+def test_confirmed_writes_of_a_killed_writer_persist(store: Store, path: Path) -> None:
     writer = _python(_COMMIT_FOR_EVER, f"sqlite:///{path}")
     assert writer.stdout is not None
     told = [int(writer.stdout.readline()) for _ in range(25)]
@@ -74,7 +74,7 @@ def test_what_a_killed_writer_was_told_is_there(store: Store, path: Path) -> Non
     store.traffic.recorder.commit([finished("after")])
 
 
-def test_another_writer_is_waited_for_and_then_told(
+def test_lock_of_another_writer_is_awaited_and_then_reported(
     store: Store, path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("flowctl.state.db.database.PATIENCE", 0.1)
@@ -125,7 +125,7 @@ def test_a_fork_opens_its_own_connection(store: Store, path: Path) -> None:
     process.stdout.close()
 
 
-def test_threads_that_end_take_their_connections_along(store: Store, path: Path) -> None:
+def test_exiting_threads_close_their_connections(store: Store, path: Path) -> None:
     for _ in range(20):
         thread = threading.Thread(target=store.revision)
         thread.start()
@@ -143,9 +143,7 @@ def _target(entry: Path) -> str:
 
 
 @pytest.mark.parametrize(("option", "level"), [("", 2), ("?synchronous=normal", 1)])
-def test_a_commit_is_on_disk_unless_the_url_says_otherwise(
-    path: Path, option: str, level: int
-) -> None:
+def test_commit_is_synced_unless_the_url_disables_it(path: Path, option: str, level: int) -> None:
     from flowctl.state.db.drivers import Mode
 
     store = open_store(f"sqlite:///{path}{option}")
@@ -165,7 +163,7 @@ def _pragma(store: Store, name: str, mode: object) -> object:
     return store._database.run(look, mode)  # type: ignore[arg-type]
 
 
-def test_a_file_that_is_moved_away_is_missed_and_one_in_its_place_is_used(
+def test_moved_file_is_detected_and_its_replacement_is_used(
     store: Store, path: Path, tmp_path: Path
 ) -> None:
     apply(store, shop())

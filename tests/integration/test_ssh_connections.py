@@ -154,7 +154,7 @@ def test_a_lost_connection_fails_and_is_not_opened_again(node: SshServer) -> Non
     assert logins(node) == before + 1
 
 
-def test_a_command_that_hangs_is_given_up(tmp_path: Path) -> None:
+def test_hung_command_is_abandoned(tmp_path: Path) -> None:
     file = tmp_path / "pid"
     with reach("direct", tell=print) as shell:
         with pytest.raises(TimedOut, match="no result after 1 s"):

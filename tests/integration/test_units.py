@@ -20,7 +20,7 @@ LIMITS = {
 
 
 @pytest.mark.parametrize("name", LIMITS)
-def test_systemd_has_no_complaint(name: str, tmp_path: Path) -> None:
+def test_systemd_accepts_the_units(name: str, tmp_path: Path) -> None:
     text = re.sub(
         r"^ExecStart=\S+", "ExecStart=/bin/true", (UNITS / name).read_text(), flags=re.MULTILINE
     )
@@ -29,7 +29,7 @@ def test_systemd_has_no_complaint(name: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("name", "limit"), LIMITS.items())
-def test_exposure(name: str, limit: float) -> None:
+def test_systemd_exposure_score(name: str, limit: float) -> None:
     done = analyze("security", "--offline=true", "--no-pager", str(UNITS / name))
     found = re.search(r"exposure level for \S+: ([\d.]+)", done.stdout)
     assert found, done.stdout + done.stderr
@@ -44,7 +44,7 @@ def _service(name: str) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("name", LIMITS)
-def test_all_are_watched_and_restarted(name: str) -> None:
+def test_all_units_are_monitored_and_restarted(name: str) -> None:
     service = _service(name)
     assert service["Type"] == "notify"
     assert service["Restart"] == "on-failure"
@@ -58,7 +58,7 @@ def test_an_agent_that_stops_its_workers_has_time_for_it() -> None:
 
 
 @pytest.mark.parametrize("name", LIMITS)
-def test_nothing_that_workers_use_ends_with_a_unit(name: str) -> None:
+def test_stopping_a_unit_removes_nothing_that_workers_use(name: str) -> None:
     service = _service(name)
     assert service["RemoveIPC"] == "no", "both have the same user"
     if name == "flowctl-agentd.service":

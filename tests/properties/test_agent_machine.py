@@ -45,7 +45,7 @@ from agentd.machine.inputs import (
 )
 from agentd.machine.machine import Machine
 from flowctl.model.states import DeploymentStatus, Desired, WorkerStatus
-from tests.playbook import assigned
+from tests.agent_transcript import assigned
 
 NUMBERS = st.integers(1, 3)
 SITE = BuiltEnvironment(python="/env/bin/python")

@@ -40,7 +40,7 @@ def told(steps: list[Step], rule: Rule = RULE) -> list[tuple[float, str]]:
 
 
 @given(STEPS)
-def test_raised_and_cleared_take_turns_with_patience_between(steps: list[Step]) -> None:
+def test_raise_and_clear_alternate_with_the_delay_between(steps: list[Step]) -> None:
     found = told(steps)
     assert [word for _, word in found] == ["raised", "cleared"] * (len(found) // 2) + ["raised"] * (
         len(found) % 2
@@ -50,7 +50,7 @@ def test_raised_and_cleared_take_turns_with_patience_between(steps: list[Step]) 
 
 
 @given(STEPS)
-def test_nothing_is_raised_that_was_not_wrong_all_the_time(steps: list[Step]) -> None:
+def test_alert_is_raised_only_if_the_condition_held_throughout(steps: list[Step]) -> None:
     moments, now = [], 0.0
     for pause, value in steps:
         now += pause
@@ -63,18 +63,18 @@ def test_nothing_is_raised_that_was_not_wrong_all_the_time(steps: list[Step]) ->
 
 
 @given(st.lists(st.tuples(st.floats(0.1, 15), st.floats(50.1, 100)), max_size=60))
-def test_what_swings_within_the_band_changes_nothing(steps: list[Step]) -> None:
+def test_fluctuation_within_the_hysteresis_band_changes_nothing(steps: list[Step]) -> None:
     assert told(steps) == []
     high: list[Step] = [(1.0, 150.0)] * 12
     assert [word for _, word in told([*high, *steps])] == ["raised"]
 
 
 @given(st.floats(0, 200), st.integers(1, 60))
-def test_what_stays_the_same_is_told_once(value: float, times: int) -> None:
+def test_unchanged_condition_is_reported_once(value: float, times: int) -> None:
     assert len(told([(5.0, value)] * times)) <= 1
 
 
-def test_what_is_gone_is_cleared_at_once_and_what_is_unknown_stays() -> None:
+def test_alert_clears_at_once_for_removed_objects_and_stays_for_unknown_values() -> None:
     raised = frozenset({KEY})
     assert judge([RULE], {SUBJECT: None}, raised, {}, 1.0).cleared == ()
     assert judge([RULE], {}, raised, {}, 1.0).cleared == (KEY,)
@@ -93,7 +93,7 @@ def test_a_queue_grows_while_it_is_above_where_it_was_a_minute_ago(levels: list[
 
 
 @given(st.integers(1, 100))
-def test_a_processor_that_has_all_its_cpus_again_is_well(cpus: int) -> None:
+def test_processor_back_at_full_concurrency_is_healthy(cpus: int) -> None:
     rule = Rule(name="few", kind="processor", metric="running", below=cpus)
     assert exceeds_limit(rule, cpus - 1)
     assert not is_cleared(rule, cpus - 1)

@@ -66,7 +66,7 @@ def of_pika(
 
 
 @given(ours, st.binary(max_size=50), channels, st.integers(1, 20), short, short, st.booleans())
-def test_a_publish_is_what_pika_writes(
+def test_publish_frames_match_pika(
     table: dict[str, Any],
     body: bytes,
     channel: int,
@@ -83,7 +83,7 @@ def test_a_publish_is_what_pika_writes(
 
 
 @given(messages, st.none() | number)
-def test_every_message_comes_in_as_it_went_out(message: Message, large: int | None) -> None:
+def test_every_message_round_trips(message: Message, large: int | None) -> None:
     table = to_properties(message)
     table["headers"] |= {} if large is None else {"large": large}
     sent = header_of(table)
@@ -91,7 +91,7 @@ def test_every_message_comes_in_as_it_went_out(message: Message, large: int | No
     assert read_properties(sent, 2, len(sent), flags) == {"delivery_mode": 2, **table}
 
 
-def test_what_the_short_way_cannot_write_takes_the_long_one() -> None:
+def test_fast_encoder_falls_back_to_the_general_one() -> None:
     table = {"headers": {"list": [1]}}
     with pytest.raises(TypeError, match="list"):
         encode_properties(table, 2)
@@ -127,7 +127,7 @@ def test_a_delivery_is_read_as_pika_reads_it(
 
 
 @given(ours, st.binary(max_size=30), st.data())
-def test_the_beginning_of_a_delivery_is_waited_for(
+def test_partial_delivery_waits_for_more_bytes(
     table: dict[str, Any], body: bytes, data: st.DataObject
 ) -> None:
     whole = delivery(table, body, 1, 10)
@@ -140,7 +140,9 @@ def test_the_beginning_of_a_delivery_is_waited_for(
 
 
 @given(ours, st.binary(min_size=1, max_size=30), st.data())
-def test_no_bytes_end_in_an_error(table: dict[str, Any], body: bytes, data: st.DataObject) -> None:
+def test_arbitrary_bytes_raise_no_error(
+    table: dict[str, Any], body: bytes, data: st.DataObject
+) -> None:
     broken = bytearray(delivery(table, body, 1, 10))
     for _ in range(data.draw(st.integers(1, 4))):
         broken[data.draw(st.integers(0, len(broken) - 1))] = data.draw(st.integers(0, 255))

@@ -42,7 +42,7 @@ def store(tmp_path_factory: pytest.TempPathFactory) -> Store:
 
 @settings(max_examples=60, deadline=None)
 @given(tree=trees, seed=st.integers(0, 2**16), most=st.integers(1, 9))
-def test_any_tree_comes_to_what_plain_python_makes_of_it(
+def test_any_canvas_tree_gives_the_same_result_as_plain_python(
     store: Store, tree: Node, seed: int, most: int
 ) -> None:
     root, run = (f"{word}-{next(_ids)}" for word in ("root", "run"))

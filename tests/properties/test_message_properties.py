@@ -54,7 +54,7 @@ fields = st.sampled_from(
 
 
 @given(messages)
-def test_what_is_written_is_read(message: Message) -> None:
+def test_message_properties_round_trip(message: Message) -> None:
     properties = to_properties(message)
     assert from_properties(properties, message.body) == message
     # And through JSON, as the embedded broker keeps it.
@@ -63,7 +63,7 @@ def test_what_is_written_is_read(message: Message) -> None:
 
 
 @given(st.dictionaries(fields, wild | st.dictionaries(ours | st.text(), wild)), st.binary())
-def test_anything_is_read_or_malformed_and_can_be_shown(
+def test_any_input_parses_or_is_malformed_and_can_be_displayed(
     properties: dict[str, object], body: bytes
 ) -> None:
     shown = salvage(properties, body)
@@ -74,5 +74,5 @@ def test_anything_is_read_or_malformed_and_can_be_shown(
 
 
 @pytest.mark.parametrize("name", ["message_id", "correlation_id"])
-def test_empty_ids_are_made(name: str) -> None:
+def test_empty_ids_are_generated(name: str) -> None:
     assert from_properties({name: ""}, b"").id

@@ -38,13 +38,13 @@ options = st.builds(
 
 @settings(max_examples=150, deadline=None)
 @given(graphs(), options)
-def test_a_picture_says_what_its_graph_says(drawn, wanted):
+def test_picture_matches_its_graph(drawn, wanted):
     read(draw(drawn, wanted), overlay(drawn))
 
 
 @settings(max_examples=60, deadline=None)
 @given(graphs(), st.sampled_from(Orient))
-def test_plain_characters_have_the_same_shape(drawn, orient):
+def test_ascii_picture_has_the_same_shape(drawn, orient):
     fancy = draw(drawn, Options(orient=orient)).layout
     assert fancy == draw(drawn, Options(orient=orient, ascii=True)).layout
 

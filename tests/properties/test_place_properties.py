@@ -109,7 +109,7 @@ def active(snapshot, owner):
 
 
 @given(fleets())
-def test_no_agent_is_ever_overfilled(snapshot):
+def test_no_agent_is_ever_overcommitted(snapshot):
     before = held(snapshot)
     now = Counter(before)
     sizes = {(claim.network, claim.name): claim.cpus for claim in snapshot.deployments}
@@ -137,7 +137,7 @@ def test_no_memory_and_no_gpu_is_reserved_twice(snapshot):
 
 
 @given(fleets())
-def test_nothing_stays_where_it_does_not_fit_but_what_is_pinned(snapshot):
+def test_only_pinned_deployments_stay_where_they_do_not_fit(snapshot):
     after = taken(snapshot, plan(snapshot).steps)
     active = [c for c in after.deployments if c.requested_status is not Desired.REMOVED]
     memory, gpus = reserved(msgspec.structs.replace(after, deployments=tuple(active)))
@@ -155,7 +155,7 @@ def test_a_plan_that_was_carried_out_leaves_nothing_to_do(snapshot):
 
 
 @given(fleets())
-def test_it_comes_to_rest_when_the_retired_are_gone(snapshot):
+def test_placement_converges_after_retired_deployments_exit(snapshot):
     for _ in range(4):
         result = plan(snapshot)
         snapshot = taken(snapshot, result.steps, finish=True)
@@ -165,7 +165,7 @@ def test_it_comes_to_rest_when_the_retired_are_gone(snapshot):
 
 
 @given(fleets())
-def test_every_wish_is_met_or_told(snapshot):
+def test_all_demand_is_met_or_reported(snapshot):
     result = plan(snapshot)
     lacks = {(lack.network, lack.processor): lack.cpus for lack in result.unplaced}
     after = taken(snapshot, result.steps)
@@ -178,7 +178,7 @@ def test_every_wish_is_met_or_told(snapshot):
 
 
 @given(fleets())
-def test_cpus_are_lacking_only_where_none_are_free(snapshot):
+def test_concurrency_is_unmet_only_when_no_slots_are_free(snapshot):
     result = plan(snapshot)
     after = taken(snapshot, result.steps)
     used, (memory, gpus) = held(after), reserved(after)
@@ -227,7 +227,7 @@ def test_each_deployment_is_touched_once_and_pinned_ones_never(snapshot):
 
 
 @given(fleets())
-def test_no_more_workers_end_than_must(snapshot):
+def test_no_more_workers_stop_than_necessary(snapshot):
     """On healthy agents a scale-in of n cpus ends at most as many workers as fit into n cpus."""
     well = [
         named(

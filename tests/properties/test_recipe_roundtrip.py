@@ -300,7 +300,7 @@ def test_a_dumped_recipe_is_read_back_as_the_same_values(spec: NetworkSpec) -> N
 
 @unhurried
 @given(networks(), networks())
-def test_a_diff_that_is_carried_out_gives_what_was_wanted(a: NetworkSpec, b: NetworkSpec) -> None:
+def test_applying_a_diff_gives_the_desired_network(a: NetworkSpec, b: NetworkSpec) -> None:
     first, second = (DesiredState(spec=spec, requested={}) for spec in (a, b))
     for old, new in ((first, second), (None, second), (first, None)):
         changed = differences(diff(old and old.spec, new and new.spec))
@@ -310,16 +310,14 @@ def test_a_diff_that_is_carried_out_gives_what_was_wanted(a: NetworkSpec, b: Net
 
 @unhurried
 @given(networks())
-def test_nothing_differs_from_itself(spec: NetworkSpec) -> None:
+def test_diff_of_identical_networks_is_empty(spec: NetworkSpec) -> None:
     assert diff(spec, spec).is_empty
     assert diff(spec, parse(dump(spec))).is_empty
 
 
 @unhurried
 @given(networks(), st.data())
-def test_only_what_executors_learn_at_their_start_restarts_them(
-    spec: NetworkSpec, data: st.DataObject
-) -> None:
+def test_only_startup_settings_restart_executors(spec: NetworkSpec, data: st.DataObject) -> None:
     assume(spec.processors)
     old = data.draw(st.sampled_from(spec.processors))
     new = structs.replace(old, cpus=old.cpus + 1, timeout=old.timeout + 1.0, rate=None)
@@ -329,17 +327,17 @@ def test_only_what_executors_learn_at_their_start_restarts_them(
 
 
 @given(durations)
-def test_durations_are_read_as_they_were_written(seconds: float) -> None:
+def test_durations_round_trip(seconds: float) -> None:
     assert parse_duration(duration_text(seconds)) == seconds
 
 
 @given(st.integers(0, 2**50))
-def test_sizes_are_read_as_they_were_written(size: int) -> None:
+def test_sizes_round_trip(size: int) -> None:
     assert parse_size(str(size_text(size))) == size
 
 
 @given(st.floats(1e-9, 1e9), st.sampled_from([1.0, 60.0, 3600.0, 7.0]))
-def test_rates_are_read_as_they_were_written(calls: float, per: float) -> None:
+def test_rates_round_trip(calls: float, per: float) -> None:
     if text := rate_text(calls, per):
         assert parse_rate(text) == (calls, per)
 

@@ -29,7 +29,7 @@ def all_dues(schedule, start, end):
     st.sampled_from(ZONES),
     st.lists(st.integers(60, 40 * 86400), min_size=9, max_size=40),
 )
-def test_all_fires_each_due_time_of_a_year_exactly_once(expression, zone, gaps):
+def test_catchup_all_fires_each_due_time_of_a_year_exactly_once(expression, zone, gaps):
     schedule = Schedule(cron=expression, timezone=zone, catchup=Catchup.ALL)
     now, after, fired = NEW_YEAR, NEW_YEAR, []
     for gap in gaps:
@@ -47,7 +47,7 @@ def test_all_fires_each_due_time_of_a_year_exactly_once(expression, zone, gaps):
     st.sampled_from(ZONES),
     st.lists(st.integers(60, 90 * 86400), min_size=1, max_size=20),
 )
-def test_once_fires_the_latest_and_never_an_older_one(expression, zone, gaps):
+def test_catchup_once_fires_only_the_latest_due_time(expression, zone, gaps):
     # There a change of half an hour makes cronsim pass over a time, or not, by where it begins.
     assume("*/" not in expression or zone != "Australia/Lord_Howe")
     schedule = Schedule(cron=expression, timezone=zone)

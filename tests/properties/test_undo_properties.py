@@ -123,7 +123,7 @@ def seen(control: Control) -> tuple[DesiredState | None, str, str]:
 
 @settings(max_examples=15, deadline=None)
 @given(acts=ACTS)
-def test_all_that_was_done_is_undone_and_done_again(base: Control, acts: Sequence[Act]) -> None:
+def test_every_change_can_be_undone_and_redone(base: Control, acts: Sequence[Act]) -> None:
     begin(base)
     states = [seen(base)]
     numbers = [0]
@@ -145,7 +145,7 @@ def test_all_that_was_done_is_undone_and_done_again(base: Control, acts: Sequenc
 
 @settings(max_examples=15, deadline=None)
 @given(acts=ACTS, chosen=st.integers(0, 20))
-def test_an_undo_out_of_turn_is_refused_or_takes_back_just_its_own(
+def test_out_of_order_undo_is_rejected_or_reverts_only_its_own_change(
     base: Control, acts: Sequence[Act], chosen: int
 ) -> None:
     begin(base)
@@ -165,7 +165,7 @@ def test_an_undo_out_of_turn_is_refused_or_takes_back_just_its_own(
     assert seen(base) == before
 
 
-def test_a_stale_undo_is_refused_in_a_sentence(base: Control) -> None:
+def test_stale_undo_is_rejected_with_a_clear_message(base: Control) -> None:
     begin(base)
     processors.scale(me(base), "parse", "4")
     processors.scale(me(base), "parse", "6")
@@ -199,7 +199,7 @@ def test_nothing_is_undone_twice(base: Control) -> None:
         undo.undo(me(base))
 
 
-def test_redo_is_about_ones_latest_undo_whoever_had_made_the_change(base: Control) -> None:
+def test_redo_targets_the_latest_own_undo_regardless_of_the_original_author(base: Control) -> None:
     begin(base)
     processors.scale(me(base), "parse", "4")
     undo.undo(me(base))
@@ -213,7 +213,7 @@ def test_redo_is_about_ones_latest_undo_whoever_had_made_the_change(base: Contro
     assert base.store.flows.processor("parse").spec.cpus == 4
 
 
-def test_what_holds_for_good_hides_what_was_before_it(base: Control) -> None:
+def test_irreversible_change_hides_earlier_changes_from_undo(base: Control) -> None:
     begin(base)
     processors.scale(me(base), "parse", "4")
     first = change_log.history(base)[0]
@@ -228,7 +228,7 @@ def test_what_holds_for_good_hides_what_was_before_it(base: Control) -> None:
     assert base.store.flows.processor("parse").spec.cpus == 1
 
 
-def test_code_that_was_replaced_comes_back(base: Control) -> None:
+def test_undo_restores_replaced_code(base: Control) -> None:
     from flowctl.model.networks.flow import Task
     from flowctl.services.networks import sockets
 
@@ -246,7 +246,7 @@ def test_code_that_was_replaced_comes_back(base: Control) -> None:
     assert not sockets.task(base, "parse.rows")[0].code
 
 
-def test_the_journal_says_who_and_by_which_command(base: Control) -> None:
+def test_journal_records_user_and_command(base: Control) -> None:
     begin(base)
     control = base.acting("tui", "flowctl add processor x --git https://me:secret@host/x.git")
     processors.scale(control, "parse", "4")
@@ -261,7 +261,7 @@ def test_the_journal_says_who_and_by_which_command(base: Control) -> None:
     assert len(change_log.history(base)) == 2, "daemons write no journal"
 
 
-def test_a_network_that_was_made_anew_is_not_overwritten(base: Control) -> None:
+def test_recreated_network_is_not_overwritten(base: Control) -> None:
     begin(base)
     networks.delete(me(base), "shop", force=True)
     apply(base.store, NetworkSpec(name="shop"))
@@ -284,7 +284,7 @@ def test_a_gate_is_closed_and_opened_again(base: Control) -> None:
     assert base.store.flows.processor("tide").closed
 
 
-def test_a_plug_gets_its_name_back_and_what_waits_goes_along(base: Control) -> None:
+def test_undo_restores_a_plug_name_with_its_queued_messages(base: Control) -> None:
     begin(base)
     before = seen(base)
     base.broker.declare([QueueSpec(name="shop.parse.rows-store.save")])

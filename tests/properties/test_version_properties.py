@@ -39,7 +39,7 @@ def note(control: Control, seen: list[NetworkSpec | None]) -> None:
 
 @settings(max_examples=25, deadline=None)
 @given(acts=ACTS, chosen=st.integers(0, 20))
-def test_versions_are_what_was_there(base: Control, acts: Sequence[Act], chosen: int) -> None:
+def test_versions_match_past_states(base: Control, acts: Sequence[Act], chosen: int) -> None:
     begin(base)
     seen = [present(base)]
     for act in acts:

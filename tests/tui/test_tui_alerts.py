@@ -13,7 +13,7 @@ def alert(home: Home, name: str = "parse") -> Alert:
     )  # fmt: skip
 
 
-def test_what_was_raised_before_is_a_badge_and_what_is_new_is_told(home: Home) -> None:
+def test_existing_alerts_are_a_badge_and_new_ones_are_announced(home: Home) -> None:
     home.control.store.alerts.change([alert(home)], [])
 
     async def play(screen: Screen) -> None:
@@ -35,7 +35,7 @@ def test_what_was_raised_before_is_a_badge_and_what_is_new_is_told(home: Home) -
     home.play(play, wishes=CockpitOptions(bell=True))
 
 
-def test_alerts_lead_to_what_they_are_about_and_stand_in_the_feed(home: Home) -> None:
+def test_alerts_link_to_their_object_and_appear_in_the_feed(home: Home) -> None:
     home.control.store.alerts.change([alert(home)], [])
 
     async def play(screen: Screen) -> None:
@@ -51,7 +51,7 @@ def test_alerts_lead_to_what_they_are_about_and_stand_in_the_feed(home: Home) ->
     home.play(play)
 
 
-def test_the_pulse_tells_alerts_about_what_nothing_else_tells(home: Home) -> None:
+def test_overview_shows_alerts_not_covered_by_other_findings(home: Home) -> None:
     full = alert(home)
     other = Alert(
         rule="host-disk", kind="agent", network="", object="h9", severity="critical",
@@ -67,7 +67,7 @@ def test_the_pulse_tells_alerts_about_what_nothing_else_tells(home: Home) -> Non
     home.play(play)
 
 
-def test_what_is_no_object_is_described_by_its_alert(home: Home) -> None:
+def test_alert_without_an_object_opens_its_own_description(home: Home) -> None:
     deaf = Alert(
         rule="adaptor-failing", kind="adaptor", network="", object="file:///events", severity="warning",
         at=home.clock.now(), value=31.0, sentence="file:///events has accepted no events for 31s: disk full",

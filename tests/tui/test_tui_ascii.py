@@ -9,7 +9,7 @@ import pytest
 import flowctl
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.widgets.themes import to_ascii
-from tests import shopfloor
+from tests import sample_cluster
 from tests.screen import Home, Screen
 
 ROOMS = ("views", "tui", "graph")
@@ -27,14 +27,14 @@ def texts(source: str) -> Iterator[str]:
 
 
 @pytest.mark.parametrize("room", ROOMS)
-def test_every_sign_has_a_plainer_one(room: str) -> None:
+def test_every_symbol_has_an_ascii_fallback(room: str) -> None:
     for path in Path(str(flowctl.__file__)).parent.joinpath(room).rglob("*.py"):
         if path.name not in OTHERWISE:
             signs = {sign for text in texts(path.read_text("utf-8")) for sign in text}
             assert not {s for s in signs if not s.isascii() and to_ascii(s) == "?"}, path
 
 
-def test_gauges_are_plain_and_who_only_looks_is_offered_no_change(home: Home) -> None:
+def test_gauges_are_ascii_and_read_only_users_are_offered_no_changes(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("6")
         await screen.until_says("3 hosts")
@@ -42,15 +42,15 @@ def test_gauges_are_plain_and_who_only_looks_is_offered_no_change(home: Home) ->
         assert "?" not in "\n".join(screen.lines()[:-1])
         assert "drain" not in screen.lines()[-1]
 
-    shopfloor.fill(home.control)
+    sample_cluster.fill(home.control)
     home.play(play, size=(80, 24), wishes=CockpitOptions(ascii=True, readonly=True))
 
 
-def test_the_pulse_says_first_what_is_wrong_and_cuts_no_number(home: Home) -> None:
+def test_overview_shows_problems_first_and_truncates_no_number(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.until_says(" problems | ")
         (row,) = (line for line in screen.lines() if line.startswith("  orders "))
         assert row.endswith(" wait") or " dead" in row
 
-    shopfloor.fill(home.control)
+    sample_cluster.fill(home.control)
     home.play(play, size=(60, 24))

@@ -17,7 +17,7 @@ def shown(width: int) -> str:
     return found.partition("! 1 alert")[0]
 
 
-def test_the_way_is_told_as_far_as_there_is_room() -> None:
+def test_breadcrumbs_are_shown_as_far_as_they_fit() -> None:
     assert shown(100).rstrip() == " flowctl  calls > call cd0c77d3e6d9 > call cd0c77d3e6d9 trace"
     assert shown(80) == " flowctl  … > call cd0c77d3e6d9 trace        "
     assert shown(62).rstrip() == " flowctl  … > call cd0c77d3e6d9 trace"
@@ -25,14 +25,14 @@ def test_the_way_is_told_as_far_as_there_is_room() -> None:
     assert shown(48).rstrip() == " … > call cd0c77d3e6d9 …"
 
 
-def test_what_is_wrong_goes_before_where() -> None:
+def test_connection_error_is_shortened_to_its_cause() -> None:
     why = "postgresql://flow@db/flow: connection refused"
     state = State(("queues",), "shop", readonly=False, link=Link.FAILED, age=6.0, why=why)
     assert "queues  postgresql://flow@db/flow: connection refused  " in top(state, 120).text
     assert "queues  connection refused  " in top(state, 80).text
 
 
-def test_a_message_is_seen_beside_what_is_staged() -> None:
+def test_message_is_visible_beside_staged_changes() -> None:
     chips = [
         Span(" parse 2>3 ", Tone.CHIP),
         Span(" "),
@@ -44,7 +44,7 @@ def test_a_message_is_seen_beside_what_is_staged() -> None:
     assert len(bottom(chips, said, [], 20).text) == 20
 
 
-def test_a_message_leaves_room_for_keys_and_where_it_is_long_says_what_before_where() -> None:
+def test_message_leaves_room_for_key_hints_and_puts_the_cause_first() -> None:
     keys = [("Enter", "open"), ("d", "describe"), ("?", "all keys")]
     found = bottom([], Notice(NOON, "shop/parse paused"), keys, 60).text
     assert found.startswith(" shop/parse paused   ")

@@ -66,7 +66,7 @@ def test_calls_are_listed_filtered_and_opened(ran: Home) -> None:
     ran.play(play, size=(100, 50))
 
 
-def test_a_failure_is_read_with_its_traceback_and_tried_again(ran: Home) -> None:
+def test_failure_shows_its_traceback_and_can_be_retried(ran: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run("calls")
         await screen.until_says("3 calls")
@@ -101,7 +101,7 @@ def test_the_input_is_changed_before_it_runs_again(ran: Home) -> None:
     assert [each.body for each in queues.peek(ran.control, "shop.mail.do")] == [b'{"to": "me"}']
 
 
-def test_a_failure_is_forgotten_after_a_question(ran: Home) -> None:
+def test_failure_is_deleted_after_confirmation(ran: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run("calls")
         await screen.until_says("3 calls")
@@ -114,7 +114,7 @@ def test_a_failure_is_forgotten_after_a_question(ran: Home) -> None:
     assert not replays.failures(ran.control, replays.Choice())
 
 
-def test_a_run_is_a_waterfall_and_follows_what_runs(ran: Home) -> None:
+def test_run_is_shown_as_a_live_waterfall(ran: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run("runs")
         await screen.until_says("1 run")
@@ -144,7 +144,7 @@ def test_a_run_is_a_waterfall_and_follows_what_runs(ran: Home) -> None:
     ran.play(play)
 
 
-def test_older_calls_are_read_where_one_goes_or_filters_that_far(home: Home) -> None:
+def test_older_calls_are_loaded_on_scroll_or_filter(home: Home) -> None:
     now = home.clock.now()
     home.control.store.traffic.recorder.commit(
         [

@@ -53,7 +53,7 @@ WORDS = Words(
         ("why 'shop/parse'", Shell(("why", "shop/parse"))),
     ],
 )
-def test_what_lines_mean(typed: str, meaning: object) -> None:
+def test_command_lines_are_parsed(typed: str, meaning: object) -> None:
     assert parse(typed, WORDS) == meaning
 
 
@@ -80,7 +80,7 @@ def test_json_after_a_socket_needs_no_quotes(verb: str, typed: str, data: list[s
 
 
 @pytest.mark.parametrize("typed", ["queus", "describe proc", "scale 'a", "zzz", "describe x/y"])
-def test_what_means_nothing_is_told(typed: str) -> None:
+def test_invalid_command_is_reported(typed: str) -> None:
     with pytest.raises(InvalidInput):
         parse(typed, WORDS)
 
@@ -130,7 +130,7 @@ def test_tab_completes_and_up_recalls(home: Home) -> None:
     home.play(play)
 
 
-def test_any_command_of_the_shell_shows_its_answer(home: Home) -> None:
+def test_any_cli_command_shows_its_output(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.type(":version")
         await screen.press("enter")

@@ -33,7 +33,7 @@ def named(home: Home, tmp_path: Path) -> Home:
     return home
 
 
-def test_a_person_moves_to_another_cluster_and_back(named: Home) -> None:
+def test_user_switches_to_another_cluster_and_back(named: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")
         await screen.until_says("3 processors")
@@ -78,7 +78,7 @@ def test_a_person_moves_to_another_cluster_and_back(named: Home) -> None:
     named.play(play, size=(120, 30))
 
 
-def test_a_dead_cluster_says_so_and_can_be_left(named: Home) -> None:
+def test_unreachable_cluster_is_reported_and_can_be_left(named: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")
         await screen.until_says("3 processors")
@@ -94,7 +94,7 @@ def test_a_dead_cluster_says_so_and_can_be_left(named: Home) -> None:
     named.play(play, size=(120, 30))
 
 
-def test_what_cannot_be_opened_is_told_and_tried_again(home: Home) -> None:
+def test_context_that_fails_to_open_is_reported_and_retried(home: Home) -> None:
     broken = True
 
     @contextmanager
@@ -121,7 +121,7 @@ def test_what_cannot_be_opened_is_told_and_tried_again(home: Home) -> None:
     home.play(play, opener=opener, size=(140, 30), ready=False)
 
 
-def test_commands_are_copied_for_the_cluster_they_are_meant_for(named: Home) -> None:
+def test_copied_commands_name_their_target_cluster(named: Home) -> None:
     told = {"FLOWCTL_CONFIG": str(named.settings.paths.config)}
     prod = load(told, {"context": "prod"})
     assert in_shell("flowctl queue purge q -y", prod) == (
@@ -133,7 +133,7 @@ def test_commands_are_copied_for_the_cluster_they_are_meant_for(named: Home) -> 
     assert in_shell("less notes", prod) == "less notes"
 
 
-def test_all_clusters_are_seen_at_once_and_a_dead_one_holds_up_no_other(named: Home) -> None:
+def test_all_clusters_are_listed_and_an_unreachable_one_blocks_no_other(named: Home) -> None:
     async def play(screen: Screen) -> None:
         def row(name: str) -> str:
             return next((line for line in screen.lines()[3:] if line.startswith(f" {name} ")), "")

@@ -6,14 +6,14 @@ from flowctl.model.states import AgentStatus
 from flowctl.tui.core.textview import TextView
 from flowctl.tui.views.outline import Outline
 from flowctl.tui.views.overview import OverviewView
-from tests import shopfloor, stores
+from tests import sample_cluster, stores
 from tests.screen import Home, Screen
 
 
 @pytest.fixture
 def busy(home: Home) -> Home:
     """Two networks in the middle of their day."""
-    shopfloor.fill(home.control)
+    sample_cluster.fill(home.control)
     return home
 
 
@@ -30,7 +30,7 @@ def here(screen: Screen) -> str:
     return target.address if target else ""
 
 
-def test_each_line_of_the_pulse_keeps_the_cursor_when_data_is_refreshed(busy: Home) -> None:
+def test_each_overview_line_keeps_the_cursor_on_refresh(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         shown = await outline(screen)
         names = [shown.items[n].name for n in shown.stops]
@@ -75,7 +75,7 @@ def test_a_view_that_is_left_before_it_is_drawn_keeps_its_cursor(busy: Home, key
     busy.play(play, size=(120, 50))
 
 
-def test_a_text_is_where_it_was_left(home: Home) -> None:
+def test_text_view_keeps_its_scroll_position(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")
         await screen.until(lambda: here(screen), "a row under the cursor")

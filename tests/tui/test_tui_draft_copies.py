@@ -29,7 +29,7 @@ def drafted(shown: Screen, network: str = "shop") -> Any:
     return draft
 
 
-def test_a_copy_is_added_to_the_draft_and_taken_back(home: Home) -> None:
+def test_copy_is_added_to_the_draft_and_undone(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await begun(shown)
         view(shown).graph_widget.go(Item("store"))

@@ -47,7 +47,7 @@ def test_an_edit_shows_its_plan_and_is_applied_by_y(home: Home) -> None:
     home.play(play)
 
 
-def test_what_is_wrong_is_told_and_edited_again(home: Home) -> None:
+def test_invalid_edit_is_reported_and_reopened(home: Home) -> None:
     async def play(screen: Screen) -> None:
         pages = editor(
             screen, ("concurrency: 2", "concurency: 2"), ("concurency: 2", "concurrency: 3")
@@ -66,7 +66,7 @@ def test_what_is_wrong_is_told_and_edited_again(home: Home) -> None:
     home.play(play)
 
 
-def test_without_a_terminal_of_its_own_it_says_so(home: Home) -> None:
+def test_editing_without_a_terminal_is_reported(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")
         await screen.until_says("3 processors")
@@ -76,7 +76,7 @@ def test_without_a_terminal_of_its_own_it_says_so(home: Home) -> None:
     home.play(play)
 
 
-def test_who_only_reads_edits_nothing(home: Home) -> None:
+def test_read_only_user_cannot_edit(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")
         await screen.until_says("3 processors")

@@ -32,7 +32,7 @@ def failed(home: Home) -> Home:
     return home
 
 
-def test_failures_are_summed_and_opened(failed: Home) -> None:
+def test_failures_are_grouped_and_opened(failed: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run("errors")
         await screen.until_says("3 failures")
@@ -49,7 +49,7 @@ def test_failures_are_summed_and_opened(failed: Home) -> None:
     failed.play(play, size=(120, 30))
 
 
-def test_all_of_a_kind_are_tried_again(failed: Home) -> None:
+def test_all_failures_of_a_group_are_retried(failed: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run("errors")
         await screen.until_says("3 failures")
@@ -80,7 +80,7 @@ def test_calls_of_cancelled_runs_are_not_retried_with_their_group(failed: Home) 
     assert bodies == {b"[0]", b"[2]"}
 
 
-def test_to_forget_them_the_name_is_typed(failed: Home) -> None:
+def test_deleting_failures_requires_typing_the_name(failed: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run("errors")
         await screen.until_says("3 failures")

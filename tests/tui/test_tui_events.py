@@ -5,14 +5,14 @@ import pytest
 from flowctl.services.cluster import processors
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.views.events import EventList
-from tests import shopfloor
+from tests import sample_cluster
 from tests.screen import Home, Screen
 
 
 @pytest.fixture
 def busy(home: Home) -> Home:
     """Two networks in the middle of their day."""
-    shopfloor.fill(home.control)
+    sample_cluster.fill(home.control)
     return home
 
 
@@ -27,7 +27,7 @@ async def at_events(screen: Screen) -> None:
     await screen.until(lambda: feed(screen).grid.rows, "events")
 
 
-def test_the_newest_is_first_and_followed(busy: Home) -> None:
+def test_newest_event_is_first_and_followed(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_events(screen)
         await screen.press("j")
@@ -91,7 +91,7 @@ async def at_history(screen: Screen) -> None:
     await screen.until(lambda: feed(screen).grid.rows, "changes")
 
 
-def test_the_journal_tells_who_changed_what_with_which_command(busy: Home) -> None:
+def test_journal_shows_user_change_and_command(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_history(screen)
         rows = "\n".join(screen.lines()[3:])
@@ -111,7 +111,7 @@ def test_the_journal_tells_who_changed_what_with_which_command(busy: Home) -> No
     busy.play(play, size=(120, 24))
 
 
-def test_a_change_is_undone_and_redone_where_it_is_told(busy: Home) -> None:
+def test_change_is_undone_and_redone_from_the_journal(busy: Home) -> None:
     acting = busy.control.acting("cli", "flowctl scale orders/enrich=7")
     processors.scale(acting, "orders/enrich", "7")
     processors.scale(busy.control.acting("cli", "flowctl scale shop/parse=3"), "shop/parse", "3")
@@ -136,7 +136,7 @@ def test_a_change_is_undone_and_redone_where_it_is_told(busy: Home) -> None:
     busy.play(play, size=(140, 24))
 
 
-def test_read_only_takes_nothing_back(busy: Home) -> None:
+def test_read_only_mode_cannot_undo(busy: Home) -> None:
     processors.scale(busy.control.acting("cli", "flowctl scale shop/parse=3"), "shop/parse", "3")
 
     async def play(screen: Screen) -> None:

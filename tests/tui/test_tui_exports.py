@@ -10,7 +10,7 @@ from flowctl.tui.core.input_history import MOST, InputHistory
 from tests.screen import Home, Screen
 
 
-def test_what_is_shown_is_written_in_every_way(home: Home, tmp_path: Path) -> None:
+def test_view_is_exported_in_every_format(home: Home, tmp_path: Path) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")
         await screen.until_says("3 processors")
@@ -40,9 +40,7 @@ def test_what_is_shown_is_written_in_every_way(home: Home, tmp_path: Path) -> No
     home.play(play)
 
 
-def test_what_cannot_be_written_is_told_and_nothing_is_overwritten(
-    home: Home, tmp_path: Path
-) -> None:
+def test_export_failure_is_reported_and_nothing_is_overwritten(home: Home, tmp_path: Path) -> None:
     taken = tmp_path / "taken.txt"
     taken.write_text("mine")
 
@@ -72,7 +70,7 @@ def test_what_cannot_be_written_is_told_and_nothing_is_overwritten(
     home.play(play, size=(140, 30))
 
 
-def test_lines_are_remembered_by_the_next_session(home: Home) -> None:
+def test_command_history_persists_across_sessions(home: Home) -> None:
     async def first(screen: Screen) -> None:
         await screen.type(":queues /dead")
         await screen.press("enter")
@@ -88,7 +86,7 @@ def test_lines_are_remembered_by_the_next_session(home: Home) -> None:
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
 
 
-def test_what_is_remembered_has_an_end_and_answers_are_forgotten(tmp_path: Path) -> None:
+def test_history_is_bounded_and_omits_prompt_answers(tmp_path: Path) -> None:
     file = tmp_path / "history"
     past = InputHistory(file)
     for number in range(2 * MOST + 10):
@@ -104,7 +102,7 @@ def test_what_is_remembered_has_an_end_and_answers_are_forgotten(tmp_path: Path)
     assert "secret" not in file.read_text()
 
 
-def test_the_desktop_gets_what_is_copied_unless_it_is_far_away(tmp_path: Path) -> None:
+def test_copy_uses_the_desktop_clipboard_unless_remote(tmp_path: Path) -> None:
     program = tmp_path / "wl-copy"
     program.write_text(f"#!/bin/sh\ncat > {tmp_path}/got\n")
     program.chmod(0o755)

@@ -69,7 +69,7 @@ def play(
     home.play(act, size=size, wishes=wishes)
 
 
-def test_three_leads_to_the_graph_and_arrows_walk_along_the_plugs(home: Home) -> None:
+def test_key_3_opens_the_graph_and_arrows_follow_the_plugs(home: Home) -> None:
     async def act(screen: Screen) -> None:
         await screen.press("2")
         await screen.until_says("1 network")
@@ -90,7 +90,7 @@ def test_three_leads_to_the_graph_and_arrows_walk_along_the_plugs(home: Home) ->
     play(home, act)
 
 
-def test_from_a_processor_three_leads_to_its_card(home: Home) -> None:
+def test_key_3_on_a_processor_opens_its_card(home: Home) -> None:
     async def act(screen: Screen) -> None:
         await screen.press("5")
         await screen.until_says("3 processors")
@@ -103,7 +103,7 @@ def test_from_a_processor_three_leads_to_its_card(home: Home) -> None:
     play(home, act)
 
 
-def test_cpus_are_staged_on_the_card_and_applied(home: Home) -> None:
+def test_concurrency_is_staged_on_the_card_and_applied(home: Home) -> None:
     async def act(screen: Screen) -> None:
         await opened(screen)
         await screen.press("+", "+")
@@ -117,7 +117,7 @@ def test_cpus_are_staged_on_the_card_and_applied(home: Home) -> None:
     play(home, act)
 
 
-def test_what_waits_on_a_plug_is_purged_from_the_graph(home: Home) -> None:
+def test_queued_messages_of_a_plug_are_purged_from_the_graph(home: Home) -> None:
     plug = networks.topology(home.control, "shop").plugs[0]
     message = Message(id=new_id(), run_id=new_id(), body=b"1", plug=plug.name)
     queues.ensure(home.control, [plug.queue])
@@ -171,7 +171,7 @@ def test_zoom_goes_from_the_map_to_the_sockets(ref: Home) -> None:
     play(ref, act)
 
 
-def test_around_shows_what_is_near_and_then_all_again(ref: Home) -> None:
+def test_around_shows_neighbours_and_then_the_whole_graph(ref: Home) -> None:
     async def act(screen: Screen) -> None:
         shown = await opened(screen, "ref")
         shown.graph_widget.go(Item("score"))
@@ -189,7 +189,7 @@ def test_around_shows_what_is_near_and_then_all_again(ref: Home) -> None:
     play(ref, act)
 
 
-def test_the_picture_is_turned(ref: Home) -> None:
+def test_graph_orientation_can_be_switched(ref: Home) -> None:
     async def act(screen: Screen) -> None:
         shown = await opened(screen, "ref")
         seen = []
@@ -201,7 +201,7 @@ def test_the_picture_is_turned(ref: Home) -> None:
     play(ref, act)
 
 
-def test_problems_and_the_bottleneck_are_gone_to(ref: Home) -> None:
+def test_keys_jump_to_problems_and_the_bottleneck(ref: Home) -> None:
     plug = next(p for p in networks.topology(ref.control, "ref").plugs if "score" in p.spec.target)
     queues.ensure(ref.control, [plug.queue])
     made = [Message(id=new_id(), run_id=new_id(), body=b"1", plug=plug.name) for _ in range(5)]
@@ -221,7 +221,7 @@ def test_problems_and_the_bottleneck_are_gone_to(ref: Home) -> None:
     play(ref, act)
 
 
-def test_nothing_limits_and_no_problem(home: Home) -> None:
+def test_graph_without_bottleneck_or_problem(home: Home) -> None:
     async def act(screen: Screen) -> None:
         await opened(screen)
         await screen.press("b")
@@ -232,7 +232,7 @@ def test_nothing_limits_and_no_problem(home: Home) -> None:
     play(home, act)
 
 
-def test_a_search_marks_and_goes_round(ref: Home) -> None:
+def test_search_highlights_matches_and_wraps_around(ref: Home) -> None:
     async def act(screen: Screen) -> None:
         shown = await opened(screen, "ref")
         await screen.type("/sink_")
@@ -247,7 +247,7 @@ def test_a_search_marks_and_goes_round(ref: Home) -> None:
     play(ref, act)
 
 
-def test_what_is_larger_than_the_screen_scrolls_with_the_cursor_and_has_a_map(ref: Home) -> None:
+def test_large_graph_scrolls_with_the_cursor_and_has_a_minimap(ref: Home) -> None:
     async def act(screen: Screen) -> None:
         shown = await opened(screen, "ref")
         await screen.press("right_curly_bracket")
@@ -268,7 +268,9 @@ def test_what_is_larger_than_the_screen_scrolls_with_the_cursor_and_has_a_map(re
 
 @pytest.mark.parametrize("size", [(60, 24), (80, 24), (200, 50)], ids=str)
 @pytest.mark.parametrize("plain", [False, True], ids=["unicode", "ascii"])
-def test_the_painted_screen_reads_back(ref: Home, size: tuple[int, int], plain: bool) -> None:
+def test_rendered_screen_parses_back_to_the_graph(
+    ref: Home, size: tuple[int, int], plain: bool
+) -> None:
     async def act(screen: Screen) -> None:
         shown = await opened(screen, "ref")
         while not shown.graph_widget.sketch.fits:  # type: ignore[union-attr]

@@ -30,7 +30,7 @@ def unfrozen() -> Iterator[None]:
 
 
 @pytest.mark.usefixtures("unfrozen")
-def test_what_is_held_does_not_grow_with_time(home: Home) -> None:
+def test_memory_does_not_grow_over_time(home: Home) -> None:
     afternoon, counted = Afternoon(home), list[Counter[str]]()
 
     async def play(screen: Screen) -> None:
@@ -46,7 +46,7 @@ def test_what_is_held_does_not_grow_with_time(home: Home) -> None:
     assert first.keys() & second.keys() == set(), f"grew twice: {first}, {second}"
 
 
-def test_the_way_one_went_is_forgotten_in_the_end() -> None:
+def test_navigation_history_is_bounded() -> None:
     history = History(ViewPlace("pulse"))
     for number in range(3 * view_history.MOST):
         history.go(ViewPlace("queues", filter=str(number)), inside=False)

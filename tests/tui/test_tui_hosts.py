@@ -5,7 +5,7 @@ import pytest
 from flowctl.model.states import AgentStatus
 from flowctl.services.cluster import fleet
 from flowctl.tui.app import CockpitOptions
-from tests import shopfloor
+from tests import sample_cluster
 from tests.screen import Home, Screen
 from tests.stores import beat
 
@@ -13,7 +13,7 @@ from tests.stores import beat
 @pytest.fixture
 def busy(home: Home) -> Home:
     """Two networks in the middle of their day."""
-    shopfloor.fill(home.control)
+    sample_cluster.fill(home.control)
     return home
 
 
@@ -36,7 +36,7 @@ def test_gauges_and_the_last_sentence_fit_into_80_columns(busy: Home) -> None:
     busy.play(play, size=(80, 24))
 
 
-def test_cpus_of_a_host_that_went_are_not_counted(busy: Home) -> None:
+def test_slots_of_a_gone_host_are_not_counted(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_hosts(screen)
         beat(busy.control.store, "h4", cpus=8, status=AgentStatus.STOPPED)
@@ -47,7 +47,7 @@ def test_cpus_of_a_host_that_went_are_not_counted(busy: Home) -> None:
     busy.play(play, size=(80, 24))
 
 
-def test_enter_shows_who_runs_there(busy: Home) -> None:
+def test_enter_shows_the_workers_of_a_host(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_hosts(screen)
         await screen.press("enter")
@@ -86,7 +86,7 @@ def test_a_host_is_drained_and_resumed(busy: Home) -> None:
 
 
 @pytest.mark.parametrize("word", ["hosts", "agents", "nodes", "top", "host", "ag"])
-def test_every_word_for_hosts_leads_there(busy: Home, word: str) -> None:
+def test_every_alias_opens_the_hosts_view(busy: Home, word: str) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run(f":{word}")
         await screen.until_says("3 hosts")
@@ -113,7 +113,7 @@ def test_charts_have_axes_and_go_back_in_time(busy: Home) -> None:
     busy.play(play, size=(80, 40))
 
 
-def test_charts_without_unicode_and_of_what_nobody_measured(busy: Home) -> None:
+def test_charts_without_unicode_and_without_data(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run(":stats agent/h1")
         await screen.until_says("CPU usage, % of all cores")

@@ -41,12 +41,12 @@ def test_more_keys_in_one_piece_stay_apart() -> None:
     [("\x1b[A", "up"), ("\x1bOP", "f1"), ("\x1b[3~", "delete"), ("\x1b\t", "shift+tab"),
      ("\x1b\x7f", "ctrl+w"), ("\x1b[1;5C", "ctrl+right"), ("\x1b", "escape")],
 )  # fmt: skip
-def test_what_is_one_key_stays_one(sequence: str, key: str) -> None:
+def test_single_key_sequence_is_not_split(sequence: str, key: str) -> None:
     assert typed(sequence) == [key]
     assert typed(*sequence) == [key]
 
 
-def test_the_driver_of_a_terminal_reads_with_it(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_terminal_driver_uses_the_key_parser(monkeypatch: pytest.MonkeyPatch) -> None:
     module = sys.modules[LinuxDriver.__module__]
     monkeypatch.setattr(module, "XTermParser", object)
     use_keyboard(HeadlessDriver)

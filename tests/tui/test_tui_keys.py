@@ -24,7 +24,7 @@ def changes(action: Action) -> bool:
 
 @pytest.mark.parametrize("preset", keymap.PRESETS)
 @pytest.mark.parametrize("view", VIEWS, ids=lambda view: view.word)
-def test_no_key_means_two_things(preset: str, view: type) -> None:
+def test_no_key_has_two_bindings(preset: str, view: type) -> None:
     keys = keymap.load(REGISTRY, None, preset)
     for kind in KINDS_AND_NONE:
         scopes = frozenset({"global", *view.scopes, view.word})
@@ -37,7 +37,7 @@ def test_no_key_means_two_things(preset: str, view: type) -> None:
 
 
 @pytest.mark.parametrize("preset", keymap.PRESETS)
-def test_no_key_means_two_things_in_a_draft(preset: str) -> None:
+def test_no_key_has_two_bindings_in_a_draft(preset: str) -> None:
     keys = keymap.load(REGISTRY, None, preset)
     for kind in ("", "processor", "socket", "plug"):
         scopes = Graph.scopes - {"object"} | {"global", "draft", "graph"}
@@ -46,7 +46,7 @@ def test_no_key_means_two_things_in_a_draft(preset: str) -> None:
 
 
 @pytest.mark.parametrize("preset", ["default", "vim", "plain"])
-def test_changes_live_on_few_keys_and_nothing_else_does(preset: str) -> None:
+def test_mutating_actions_use_a_reserved_set_of_keys(preset: str) -> None:
     keys = keymap.load(REGISTRY, None, preset)
     for action in REGISTRY:
         for key in keys.of(action):
@@ -86,7 +86,7 @@ def test_handler_has_its_receiver_in_every_view_where_it_is_active(home: Home) -
     home.play(play)
 
 
-def test_a_command_has_an_argument_only_if_its_action_asks_for_one() -> None:
+def test_command_has_an_argument_only_if_its_action_prompts_for_one() -> None:
     for action in REGISTRY:
         if action.effect and not action.effect.argument:
             target = Target(min(action.kinds), "parse", "shop", {"queue": "shop.parse.do"})

@@ -6,14 +6,14 @@ import pytest
 
 from flowctl.services.cluster import processors
 from flowctl.tui.app import CockpitOptions
-from tests import shopfloor
+from tests import sample_cluster
 from tests.screen import Home, Screen
 
 
 @pytest.fixture
 def busy(home: Home) -> Home:
     """Two networks in the middle of their day."""
-    shopfloor.fill(home.control)
+    sample_cluster.fill(home.control)
     return home
 
 
@@ -71,7 +71,7 @@ def test_rows_are_sorted_filtered_and_widened(busy: Home) -> None:
     busy.play(play, size=(160, 30))
 
 
-def test_marks_are_of_what_is_seen_and_hidden_ones_are_told(busy: Home) -> None:
+def test_marks_apply_to_visible_rows_and_hidden_marks_are_reported(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
         await screen.press("space", "j", "V")
@@ -121,7 +121,7 @@ def test_bulk_is_one_change_that_is_undone_at_once(busy: Home) -> None:
     busy.play(play, size=(120, 30))
 
 
-def test_scaling_to_nothing_asks_and_escape_drops(home: Home) -> None:
+def test_scaling_to_zero_prompts_and_escape_discards(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
         await screen.press("minus", "escape")
@@ -140,7 +140,7 @@ def test_scaling_to_nothing_asks_and_escape_drops(home: Home) -> None:
     home.play(play)
 
 
-def test_what_is_severe_wants_the_name(home: Home) -> None:
+def test_destructive_action_requires_typing_the_name(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
         await screen.press("D", "y", "enter")
@@ -206,7 +206,7 @@ def test_an_object_is_described_and_its_text_searched(home: Home, tmp_path: Path
     home.play(play, size=(120, 20))
 
 
-def test_boxes_open_scroll_and_close(home: Home) -> None:
+def test_dialogs_open_scroll_and_close(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("question_mark")
         await screen.until_says("Keys in pulse")
@@ -259,7 +259,7 @@ def test_help_is_searched(home: Home) -> None:
     home.play(play)
 
 
-def test_ctrl_c_twice_leaves(home: Home) -> None:
+def test_ctrl_c_twice_quits(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("ctrl+c")
         await screen.until_says("press Ctrl-C again to quit")
@@ -270,7 +270,9 @@ def test_ctrl_c_twice_leaves(home: Home) -> None:
 
 
 @pytest.mark.parametrize(("ends", "leaves"), [(":quit", False), (":q!", True)])
-def test_what_is_staged_is_not_lost_unasked(home: Home, ends: str, leaves: bool) -> None:
+def test_staged_changes_are_not_discarded_without_confirmation(
+    home: Home, ends: str, leaves: bool
+) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
         await screen.press("plus")
@@ -285,7 +287,7 @@ def test_what_is_staged_is_not_lost_unasked(home: Home, ends: str, leaves: bool)
     home.play(play)
 
 
-def test_who_only_reads_stages_nothing(home: Home) -> None:
+def test_read_only_user_cannot_stage_changes(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
         await screen.press("plus")
@@ -295,7 +297,7 @@ def test_who_only_reads_stages_nothing(home: Home) -> None:
     home.play(play, wishes=CockpitOptions(readonly=True))
 
 
-def test_a_key_that_does_nothing_says_why(home: Home) -> None:
+def test_inactive_key_shows_the_reason(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
         for key, why in (
@@ -329,7 +331,7 @@ def test_a_filter_fills_the_page_from_above(busy: Home) -> None:
     busy.play(play, size=(120, 40))
 
 
-def test_a_list_without_rows_says_why(home: Home) -> None:
+def test_empty_list_shows_the_reason(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
         await screen.type("/nobody")
@@ -355,7 +357,7 @@ def test_the_mouse_may_be_used(home: Home) -> None:
     home.play(play)
 
 
-def test_a_theme_is_put_on(home: Home) -> None:
+def test_theme_is_applied(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.type(":theme light")
         await screen.press("enter")
@@ -367,7 +369,7 @@ def test_a_theme_is_put_on(home: Home) -> None:
     home.play(play, wishes=CockpitOptions(theme="dark"))
 
 
-def test_a_filter_is_still_there_when_one_comes_back(home: Home) -> None:
+def test_filter_persists_after_returning_to_a_view(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5", "/", *"name=mail", "enter")
         await screen.until_says("1 of 3 processors")

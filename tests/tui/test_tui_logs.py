@@ -11,7 +11,7 @@ from flowctl.services.logs.log_tail import Tail
 from flowctl.services.logs.logs import Filter
 from flowctl.tui.views.logs import Logs
 from flowctl.tui.widgets.scroll import Scroll
-from tests import shopfloor
+from tests import sample_cluster
 from tests.screen import Home, Screen
 
 
@@ -57,7 +57,7 @@ def test_all_logs_are_merged_by_time_and_followed(talk: Home) -> None:
     talk.play(play)
 
 
-def test_scrolling_up_holds_the_place_and_says_what_came(talk: Home) -> None:
+def test_scrolling_up_keeps_the_position_and_counts_new_lines(talk: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("7")
         await screen.until_says("cannot place")
@@ -79,7 +79,7 @@ def test_scrolling_up_holds_the_place_and_says_what_came(talk: Home) -> None:
     talk.play(play)
 
 
-def test_a_search_keeps_what_stands_around_and_can_leave_it_out(talk: Home) -> None:
+def test_search_shows_context_lines_and_can_hide_them(talk: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("7")
         await screen.until_says("cannot place")
@@ -136,7 +136,7 @@ def test_levels_times_json_wrapping_and_marks(talk: Home) -> None:
     talk.play(play)
 
 
-def test_since_is_chosen_and_what_is_seen_is_copied_and_saved(talk: Home) -> None:
+def test_since_is_selected_and_visible_lines_are_copied_and_saved(talk: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("7")
         await screen.until_says("cannot place")
@@ -193,7 +193,7 @@ def test_a_flood_is_dropped_and_counted_and_keys_still_work(talk: Home) -> None:
     talk.play(play)
 
 
-def test_old_news_say_how_old_they_are(talk: Home) -> None:
+def test_stale_logs_show_their_age(talk: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("7")
         await screen.until_says("live")
@@ -222,7 +222,7 @@ def test_a_tail_counts_every_line_once_and_leaves_half_a_line(home: Home) -> Non
     assert len(piece.lines) + piece.dropped == 10_000
 
 
-def test_p_goes_to_where_a_worker_was_started_and_to_the_life_before(home: Home) -> None:
+def test_p_jumps_to_the_worker_start_and_the_previous_instance(home: Home) -> None:
     name = "h1.shop.parse.worker.1"
     for life in range(3):
         begin = life * 1000
@@ -250,8 +250,8 @@ def test_p_goes_to_where_a_worker_was_started_and_to_the_life_before(home: Home)
     home.play(play)
 
 
-def test_p_on_a_worker_opens_its_former_life(home: Home) -> None:
-    shopfloor.fill(home.control)
+def test_p_on_a_worker_opens_its_previous_instance(home: Home) -> None:
+    sample_cluster.fill(home.control)
     name = "h1.shop.parse.worker.1"
     lines = [record(home, n, text=f"old {n}") for n in range(60)]
     write(
@@ -271,8 +271,8 @@ def test_p_on_a_worker_opens_its_former_life(home: Home) -> None:
     home.play(play)
 
 
-def test_what_was_gone_back_to_before_there_was_a_size_has_its_past_in_sight(home: Home) -> None:
-    shopfloor.fill(home.control)
+def test_log_view_opened_before_layout_shows_earlier_lines(home: Home) -> None:
+    sample_cluster.fill(home.control)
     write(home, "agentd-h1", *(record(home, n, text=f"line {n}") for n in range(200)))
 
     async def play(screen: Screen) -> None:

@@ -12,7 +12,7 @@ async def at_menu(screen: Screen, *words: str) -> None:
         await screen.type(word)
 
 
-def test_it_leads_to_every_view_and_to_dead_letters(home: Home) -> None:
+def test_menu_leads_to_every_view_and_to_dead_letters(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_menu(screen)
         for view in screen.main_screen.cockpit.views.values():
@@ -28,7 +28,7 @@ def test_it_leads_to_every_view_and_to_dead_letters(home: Home) -> None:
     home.play(play, size=(120, 50))
 
 
-def test_themes_are_worn_while_one_chooses(home: Home) -> None:
+def test_themes_are_previewed_during_selection(home: Home) -> None:
     async def play(screen: Screen) -> None:
         names, cockpit = list(THEMES), screen.main_screen.cockpit
         await at_menu(screen, "theme")
@@ -50,7 +50,7 @@ def test_themes_are_worn_while_one_chooses(home: Home) -> None:
     home.play(play, size=(120, 50))
 
 
-def test_read_only_is_told_and_turned_on(home: Home) -> None:
+def test_read_only_mode_is_shown_and_can_be_enabled(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_menu(screen, "read-only")
         await screen.until_says("off; Enter turns it on")

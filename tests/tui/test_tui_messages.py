@@ -37,7 +37,7 @@ def waiting(home: Home, queue: str = QUEUE) -> list[str]:
     return [message.id[-1] for message in queues.peek(home.control, queue)]
 
 
-def test_messages_are_read_and_stay(waits: Home) -> None:
+def test_messages_are_read_without_being_consumed(waits: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("4")
         await screen.until_says("shop.parse.do")
@@ -54,7 +54,7 @@ def test_messages_are_read_and_stay(waits: Home) -> None:
     assert waiting(waits) == ["0", "1", "2"]
 
 
-def test_one_is_deleted_and_brought_back_and_one_is_moved(waits: Home) -> None:
+def test_message_is_deleted_restored_and_moved(waits: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run("peek q/shop.parse.do")
         await screen.until_says("3 messages  r refreshes")
@@ -91,7 +91,7 @@ def test_dead_letters_are_marked_and_sent_back(waits: Home) -> None:
     assert waiting(waits, "shop.mail.do") == ["8", "9"]
 
 
-def test_what_is_gone_says_so_and_a_run_that_is_unknown_too(waits: Home) -> None:
+def test_missing_message_and_unknown_run_are_reported(waits: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run("peek q/shop.parse.do")
         await screen.until_says("3 messages  r refreshes")

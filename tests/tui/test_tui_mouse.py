@@ -5,13 +5,13 @@ import pytest
 from flowctl.render.basics.lines import Span
 from flowctl.render.basics.tones import Tone
 from flowctl.tui.core.bars import key_at, span_at
-from tests import shopfloor
+from tests import sample_cluster
 from tests.screen import Home, Screen
 
 
 @pytest.fixture
 def busy(home: Home) -> Home:
-    shopfloor.fill(home.control)
+    sample_cluster.fill(home.control)
     return home
 
 
@@ -29,7 +29,7 @@ async def at_processors(screen: Screen) -> None:
     await screen.until_says("6 processors")
 
 
-def test_a_title_sorts_and_again_the_other_way_round(busy: Home) -> None:
+def test_clicking_a_header_sorts_and_clicking_again_reverses(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
         for said, first in (("CONC.▼", "enrich"), ("CONC.▲", "mail"), ("CONC.▼", "enrich")):
@@ -42,7 +42,7 @@ def test_a_title_sorts_and_again_the_other_way_round(busy: Home) -> None:
     busy.play(play, size=(120, 30))
 
 
-def test_the_bars_do_what_they_say(busy: Home) -> None:
+def test_clicking_a_bar_item_runs_its_action(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
         await click(screen, "describe", line=-1 % 30)
@@ -60,7 +60,7 @@ def test_the_bars_do_what_they_say(busy: Home) -> None:
     busy.play(play, size=(120, 30))
 
 
-def test_boxes_take_clicks_and_what_is_behind_them_gets_none(busy: Home) -> None:
+def test_dialogs_capture_clicks(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
         before = screen.main_screen.view.target()
@@ -78,7 +78,7 @@ def test_boxes_take_clicks_and_what_is_behind_them_gets_none(busy: Home) -> None
     busy.play(play, size=(120, 40))
 
 
-def test_a_question_is_answered_by_its_words_alone(busy: Home) -> None:
+def test_prompt_is_answered_only_by_clicking_its_labels(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
         for words, asked in (("restart 1 processor", True), ("no", False), ("y: yes", False)):
@@ -96,7 +96,7 @@ def test_a_question_is_answered_by_its_words_alone(busy: Home) -> None:
     busy.play(play, size=(120, 30))
 
 
-def test_a_hint_is_found_under_its_key_and_its_words() -> None:
+def test_hint_is_clickable_on_its_key_and_its_label() -> None:
     spans = [Span(" "), Span("+ -", Tone.HEAD), Span(" scale  ", Tone.DIM), Span("rest")]
     assert [key_at(spans, x) for x in (0, 1, 3, 6, 13, 40)] == ["", "+", "-", "+", "", ""]
     assert span_at(spans, 40) == (-1, 0)

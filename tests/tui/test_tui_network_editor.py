@@ -158,7 +158,7 @@ def test_a_conflict_is_explained_and_can_be_stepped_back(home: Home) -> None:
     assert processors.find(home.control, "shop/parse").spec.cpus == 9
 
 
-def test_removing_needs_a_yes(home: Home) -> None:
+def test_removal_requires_confirmation(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await opened(shown)
         await shown.press("E")
@@ -178,7 +178,7 @@ def test_removing_needs_a_yes(home: Home) -> None:
     home.play(play)
 
 
-def test_several_edits_are_discarded_only_after_a_yes(home: Home) -> None:
+def test_discarding_several_edits_requires_confirmation(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await opened(shown)
         await add(shown, "tax", TOTAL)
@@ -196,7 +196,7 @@ def test_several_edits_are_discarded_only_after_a_yes(home: Home) -> None:
     home.play(play)
 
 
-def test_typed_code_is_discarded_only_after_a_yes(home: Home) -> None:
+def test_discarding_typed_code_requires_confirmation(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await opened(shown)
         await add(shown, "tax", TOTAL)
@@ -209,7 +209,7 @@ def test_typed_code_is_discarded_only_after_a_yes(home: Home) -> None:
     home.play(play)
 
 
-def test_the_words_of_a_search_in_their_order_come_first() -> None:
+def test_search_ranks_words_in_order_first() -> None:
     lines = [
         "price.total -> stock.check   result as argument price",
         "price.total -> ship.pack   result as argument stock",
@@ -219,7 +219,7 @@ def test_the_words_of_a_search_in_their_order_come_first() -> None:
     assert sifted(options, "argument price")[0][0].text == lines[0]
 
 
-def test_a_draft_is_there_again_in_the_next_cockpit(home: Home) -> None:
+def test_draft_is_restored_in_the_next_cockpit_session(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await opened(shown)
         await add(shown, "tax", TOTAL)
@@ -305,7 +305,7 @@ def test_functions_of_a_file_are_chosen_as_sockets(home: Home, tmp_path: Path) -
     assert (found.source.path, found.source.module) == (str(tmp_path), "money")
 
 
-def test_who_only_reads_edits_no_draft(home: Home) -> None:
+def test_read_only_user_cannot_edit_a_draft(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await opened(shown)
         for key in "ACE":
@@ -395,7 +395,7 @@ def test_every_setting_is_changed_in_a_form(home: Home) -> None:
     assert processors.find(home.control, "shop/mail").spec.timeout == 45
 
 
-def test_what_is_added_is_shown_from_within_a_processor_too(home: Home) -> None:
+def test_added_object_is_shown_from_within_a_processor_too(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await opened(shown)
         await shown.press("enter")

@@ -25,7 +25,7 @@ def test_a_search_begins_empty_and_a_filter_is_continued(home: Home) -> None:
     home.play(play)
 
 
-def test_a_plug_says_which_arguments_it_leaves_without_a_value(home: Home) -> None:
+def test_plug_shows_the_arguments_it_leaves_without_a_value(home: Home) -> None:
     code = {"source": {"code": "def pair(left, right): return left"}, "sockets": {"pair": "pair"}}
     read = {"source": {"code": "def rows(): return 1"}, "sockets": {"rows": "rows"}}
     home.apply({"version": 1, "network": "shop", "processors": {"bill": code, "read": read}})

@@ -44,7 +44,7 @@ class Line:
             yield replace(control, store=self.store)  # type: ignore[arg-type]
 
 
-def test_a_lost_database_is_told_and_what_is_old_is_not_acted_on(home: Home) -> None:
+def test_lost_database_is_reported_and_stale_data_is_not_acted_on(home: Home) -> None:
     line = Line(home)
 
     async def play(screen: Screen) -> None:
@@ -80,7 +80,7 @@ def test_a_lost_database_is_told_and_what_is_old_is_not_acted_on(home: Home) -> 
     home.play(play, opener=line.open, size=(140, 24))
 
 
-def test_logs_that_cannot_be_read_are_not_called_live(home: Home) -> None:
+def test_unreadable_logs_are_not_labelled_live(home: Home) -> None:
     @contextmanager
     def nobody() -> Iterator[Control]:
         raise StateUnavailable("the database does not answer")
@@ -118,7 +118,7 @@ def test_a_database_that_hangs_freezes_nothing(home: Home) -> None:
     home.play(play, opener=line.open)
 
 
-def test_a_change_without_an_answer_is_told_until_it_has_one(home: Home) -> None:
+def test_pending_change_is_shown_until_it_completes(home: Home) -> None:
     line = Line(home)
 
     async def play(screen: Screen) -> None:
@@ -146,7 +146,7 @@ def test_a_change_without_an_answer_is_told_until_it_has_one(home: Home) -> None
     home.play(play, opener=line.open)
 
 
-def test_who_comes_back_sees_what_was_there_before_anything_answers(home: Home) -> None:
+def test_returning_to_a_view_shows_cached_data_first(home: Home) -> None:
     line = Line(home)
 
     async def play(screen: Screen) -> None:
@@ -165,7 +165,7 @@ def test_who_comes_back_sees_what_was_there_before_anything_answers(home: Home) 
     home.play(play, opener=line.open)
 
 
-def test_a_change_that_met_an_outage_says_what_came_of_it(home: Home) -> None:
+def test_change_during_an_outage_reports_its_outcome(home: Home) -> None:
     line = Line(home)
 
     async def play(screen: Screen) -> None:
@@ -191,7 +191,7 @@ def test_a_change_that_met_an_outage_says_what_came_of_it(home: Home) -> None:
         (Refused("it runs"), False, "it runs"),
     ],
 )
-def test_what_came_of_a_change_is_told_as_far_as_it_is_known(
+def test_change_outcome_is_reported_as_far_as_known(
     error: FlowError, whole: bool, said: str
 ) -> None:
     assert confirmation.failure(error, whole=whole) == said

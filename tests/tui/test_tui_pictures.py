@@ -18,7 +18,7 @@ from flowctl.model.cluster.alerts import Alert
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.core.view_history import History, ViewPlace
 from flowctl.tui.views import VIEWS
-from tests import screen, screens, shopfloor, svg
+from tests import sample_cluster, screen, screens, svg
 from tests.screen import Home, Screen
 
 FOLDER = Path(__file__).parent / "pictures"
@@ -28,8 +28,8 @@ ABOUT = {
     "describe": ":describe proc/orders/enrich",
     "yaml": ":yaml proc/orders/enrich",
     "stats": ":stats agent/h1",
-    "call": f":call call/{shopfloor.id_of('call', 7)}",
-    "trace": f":trace run/{shopfloor.id_of('run', 2)}",
+    "call": f":call call/{sample_cluster.id_of('call', 7)}",
+    "trace": f":trace run/{sample_cluster.id_of('run', 2)}",
     "peek": ":peek q/orders.mail.send.dead",
     "users": ":users q/orders.store.save",
 }
@@ -41,7 +41,7 @@ VARYING = re.compile(r'"?[0-9a-f]{32}"?')
 def filled(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Home]:
     """A busy afternoon."""
     with screen.home(tmp_path_factory.mktemp("pictures") / "home") as made:
-        shopfloor.fill(made.control)
+        sample_cluster.fill(made.control)
         yield made
 
 
@@ -122,7 +122,7 @@ PICTURED = [
 
 
 @pytest.mark.parametrize(("width", "height"), SIZES)
-def test_every_view_looks_as_it_did(filled: Home, width: int, height: int) -> None:
+def test_every_view_matches_its_snapshot(filled: Home, width: int, height: int) -> None:
     async def play(shown: Screen) -> None:
         for word in PICTURED:
             shown.main_screen.history = History(
@@ -139,7 +139,7 @@ def test_every_view_looks_as_it_did(filled: Home, width: int, height: int) -> No
 
 
 @pytest.mark.parametrize(("width", "height"), SIZES)
-def test_alerts_look_as_they_did(tmp_path: Path, width: int, height: int) -> None:
+def test_alerts_match_their_snapshot(tmp_path: Path, width: int, height: int) -> None:
     """On an afternoon of their own: what is raised stands in the feed of events, too."""
 
     async def play(shown: Screen) -> None:
@@ -150,13 +150,13 @@ def test_alerts_look_as_they_did(tmp_path: Path, width: int, height: int) -> Non
         await compare_all(f"alerts-{width}x{height}", shown)
 
     with screen.home(tmp_path / "home") as made:
-        shopfloor.fill(made.control)
+        sample_cluster.fill(made.control)
         made.control.store.alerts.change(raised(made), [])
         made.play(play, size=(width, height))
 
 
 @pytest.mark.parametrize("name", ["help", "palette", "dialog", "staged", "marked", "beside"])
-def test_boxes_and_chips(filled: Home, name: str) -> None:
+def test_dialogs_and_chips_match_their_snapshots(filled: Home, name: str) -> None:
     keys = {
         "help": "?",
         "palette": ";",
@@ -179,7 +179,7 @@ def test_boxes_and_chips(filled: Home, name: str) -> None:
     filled.play(play, size=(80, 24))
 
 
-def test_a_draft_and_its_form(tmp_path: Path) -> None:
+def test_draft_and_form_match_their_snapshots(tmp_path: Path) -> None:
     """The first flow of README.md, before it is applied."""
     code = ["def total(order): ...\n", "def receipt(order): ...\n"]
 

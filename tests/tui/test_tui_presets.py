@@ -5,24 +5,24 @@ import pytest
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.core import keymap
 from flowctl.tui.registry import registry
-from tests import shopfloor
+from tests import sample_cluster
 from tests.screen import Home, Screen
 
 
 @pytest.mark.parametrize("name", keymap.PRESETS)
-def test_a_preset_names_what_there_is(name: str) -> None:
+def test_preset_names_only_existing_actions(name: str) -> None:
     known = registry()
     assert [one for one in keymap.PRESETS[name] if known.get(one) is None] == []
 
 
-def test_plain_has_no_key_that_a_terminal_could_eat() -> None:
+def test_plain_preset_has_no_key_that_a_terminal_could_intercept() -> None:
     keys = keymap.load(registry(), None, "plain")
     bound = [key for action in registry() for key in keys.of(action)]
     assert [key for key in bound if "+" in key[:-1] or keymap.is_function_key(key)] == []
 
 
-def test_k9s_deletes_by_ctrl_d_after_a_question_and_goes_back_by_minus(home: Home) -> None:
-    shopfloor.fill(home.control)
+def test_k9s_deletes_with_ctrl_d_after_confirmation_and_goes_back_with_minus(home: Home) -> None:
+    sample_cluster.fill(home.control)
 
     async def play(screen: Screen) -> None:
         await screen.press("4")
@@ -42,7 +42,7 @@ def test_k9s_deletes_by_ctrl_d_after_a_question_and_goes_back_by_minus(home: Hom
 
 
 def test_vim_walks_by_h_and_l_and_has_logs_on_L(home: Home) -> None:
-    shopfloor.fill(home.control)
+    sample_cluster.fill(home.control)
 
     async def play(screen: Screen) -> None:
         await screen.type(":tree")
@@ -60,7 +60,7 @@ def test_vim_walks_by_h_and_l_and_has_logs_on_L(home: Home) -> None:
 
 
 def test_n_goes_from_one_problem_to_the_next(home: Home) -> None:
-    shopfloor.fill(home.control)
+    sample_cluster.fill(home.control)
 
     async def play(screen: Screen) -> None:
         await screen.press("5")
@@ -76,7 +76,7 @@ def test_n_goes_from_one_problem_to_the_next(home: Home) -> None:
     home.play(play)
 
 
-def test_b_in_a_list_says_when_nothing_limits(home: Home) -> None:
+def test_b_in_a_list_reports_that_there_is_no_bottleneck(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")
         await screen.until_says("3 processors")
@@ -86,8 +86,8 @@ def test_b_in_a_list_says_when_nothing_limits(home: Home) -> None:
     home.play(play)
 
 
-def test_i_changes_which_numbers_stand_on_the_lines(home: Home) -> None:
-    shopfloor.fill(home.control)
+def test_i_switches_the_metrics_shown_on_edges(home: Home) -> None:
+    sample_cluster.fill(home.control)
 
     async def play(screen: Screen) -> None:
         await screen.type(":graph orders")

@@ -4,14 +4,14 @@ import pytest
 
 from flowctl.services.cluster import processors
 from flowctl.tui.app import CockpitOptions
-from tests import shopfloor
+from tests import sample_cluster
 from tests.screen import Home, Screen
 
 
 @pytest.fixture
 def busy(home: Home) -> Home:
     """Two networks in the middle of their day."""
-    shopfloor.fill(home.control)
+    sample_cluster.fill(home.control)
     return home
 
 
@@ -37,7 +37,7 @@ async def down_to(screen: Screen, key: str) -> None:
     raise AssertionError(f"{key} is not in the pulse\n{screen.text}")
 
 
-def test_what_is_wrong_comes_first_with_the_reason(busy: Home) -> None:
+def test_problems_come_first_with_their_reason(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_pulse(screen)
         lines = screen.lines()
@@ -58,7 +58,7 @@ def test_what_is_wrong_comes_first_with_the_reason(busy: Home) -> None:
 
 
 @pytest.mark.parametrize("readonly", [False, True])
-def test_a_key_that_mends_is_named_where_it_may_be_pressed(busy: Home, *, readonly: bool) -> None:
+def test_repair_key_is_shown_where_it_is_available(busy: Home, *, readonly: bool) -> None:
     async def play(screen: Screen) -> None:
         await at_pulse(screen)
         assert ("Q requeues them" in screen.text) is not readonly
@@ -74,7 +74,7 @@ def test_a_key_that_mends_is_named_where_it_may_be_pressed(busy: Home, *, readon
     busy.play(play, size=(120, 50), wishes=CockpitOptions(readonly=readonly))
 
 
-def test_what_does_not_fit_is_told(busy: Home) -> None:
+def test_overflow_is_indicated(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_pulse(screen)
         assert "\nScheduler" not in screen.text
@@ -86,7 +86,7 @@ def test_what_does_not_fit_is_told(busy: Home) -> None:
     busy.play(play, size=(80, 24))
 
 
-def test_n_goes_from_problem_to_problem_and_b_to_what_limits(busy: Home) -> None:
+def test_n_jumps_to_the_next_problem_and_b_to_the_bottleneck(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_pulse(screen)
         await screen.until(lambda: here(screen), "a line under the cursor")
@@ -108,7 +108,7 @@ def test_n_goes_from_problem_to_problem_and_b_to_what_limits(busy: Home) -> None
     busy.play(play, size=(120, 50))
 
 
-def test_all_sections_are_there_with_small_charts(busy: Home) -> None:
+def test_all_sections_are_shown_with_sparklines(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_pulse(screen)
         for title in ("Calls", "Networks", "Fullest queues", "Hosts", "Scheduler"):
@@ -129,7 +129,7 @@ def test_all_sections_are_there_with_small_charts(busy: Home) -> None:
         ("agent h1", "workers"), ("network orders", "processors"), ("scheduler s1", "describe"),
     ],
 )  # fmt: skip
-def test_every_line_leads_somewhere_and_back(busy: Home, key: str, word: str) -> None:
+def test_every_line_opens_a_view_and_returns(busy: Home, key: str, word: str) -> None:
     async def play(screen: Screen) -> None:
         await at_pulse(screen)
         await down_to(screen, key)
@@ -168,7 +168,7 @@ def test_moving_filtering_and_staging(busy: Home) -> None:
     busy.play(play, size=(100, 24))
 
 
-def test_what_is_staged_here_is_applied_here(busy: Home) -> None:
+def test_staged_changes_are_applied_in_the_overview(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_pulse(screen)
         await down_to(screen, "processor orders/mail")
@@ -179,7 +179,7 @@ def test_what_is_staged_here_is_applied_here(busy: Home) -> None:
     busy.play(play, size=(100, 24))
 
 
-def test_an_empty_house_says_how_to_begin(home: Home) -> None:
+def test_empty_cluster_shows_how_to_get_started(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_pulse(screen)
         assert "no active scheduler: no workers are placed, no schedules run" in screen.text

@@ -6,14 +6,14 @@ import pytest
 
 from flowctl.services.calls import schedules
 from flowctl.services.queues import queues
-from tests import shopfloor
+from tests import sample_cluster
 from tests.screen import Home, Screen
 
 
 @pytest.fixture
 def busy(home: Home) -> Home:
     """Two networks in the middle of their day."""
-    shopfloor.fill(home.control)
+    sample_cluster.fill(home.control)
     return home
 
 
@@ -26,7 +26,7 @@ def row(home: Home, name: str) -> schedules.ScheduleRow:
     return next(schedule for schedule in schedules.listed(home.control) if schedule.name == name)
 
 
-def test_what_comes_next_and_what_is_held(busy: Home) -> None:
+def test_next_runs_and_paused_schedules_are_shown(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run(":cron")
         await screen.until_says("2 schedules")
@@ -42,7 +42,7 @@ def test_what_comes_next_and_what_is_held(busy: Home) -> None:
     busy.play(play, size=(160, 24))
 
 
-def test_a_schedule_is_held_and_let_go(busy: Home) -> None:
+def test_schedule_is_paused_and_resumed(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_schedules(screen)
         await screen.press("P")
@@ -59,7 +59,7 @@ def test_a_schedule_is_held_and_let_go(busy: Home) -> None:
     busy.play(play, size=(120, 24))
 
 
-def test_a_schedule_is_fired_now_only_after_a_yes(busy: Home) -> None:
+def test_firing_a_schedule_requires_confirmation(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_schedules(screen)
         await screen.press("R")
@@ -80,7 +80,7 @@ def test_a_schedule_is_fired_now_only_after_a_yes(busy: Home) -> None:
         ("at 2030-01-31T06:00Z", "at 2030-01-31T06:00Z", "--at 2030-01-31T06:00Z"),
     ],
 )  # fmt: skip
-def test_other_times_are_set(busy: Home, text: str, said: str, command: str) -> None:
+def test_schedule_times_can_be_changed(busy: Home, text: str, said: str, command: str) -> None:
     async def play(screen: Screen) -> None:
         await at_schedules(screen)
         await screen.press("S")
@@ -96,7 +96,7 @@ def test_other_times_are_set(busy: Home, text: str, said: str, command: str) -> 
     busy.play(play, size=(120, 24))
 
 
-def test_what_is_no_time_is_said(busy: Home) -> None:
+def test_invalid_time_is_reported(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_schedules(screen)
         await screen.press("S")
@@ -107,7 +107,7 @@ def test_what_is_no_time_is_said(busy: Home) -> None:
     busy.play(play, size=(120, 24))
 
 
-def test_a_schedule_is_taken_away(busy: Home) -> None:
+def test_schedule_is_removed(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_schedules(screen)
         await screen.press("D", "y")
@@ -117,7 +117,7 @@ def test_a_schedule_is_taken_away(busy: Home) -> None:
     busy.play(play, size=(120, 24))
 
 
-def test_nothing_is_made_up_for_what_was_held(busy: Home) -> None:
+def test_paused_schedule_does_not_catch_up(busy: Home) -> None:
     schedules.pause(busy.control, "shop/parse.tick")
     busy.clock.pass_by(timedelta(days=3).total_seconds())
     schedules.pause(busy.control, "shop/parse.tick", paused=False)

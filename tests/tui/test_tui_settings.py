@@ -328,7 +328,7 @@ def test_an_emptied_entry_is_not_deleted(home: Home) -> None:
     assert [socket.name for socket in mail.sockets] == ["do"]
 
 
-def test_a_plug_leaves_messages_behind_only_after_a_yes(home: Home) -> None:
+def test_orphaning_messages_of_a_plug_requires_confirmation(home: Home) -> None:
     values = shop()
     values["plugs"] = [{"from": "parse.do", "to": "store.do", "name": "rows"}]
     home.apply(values)

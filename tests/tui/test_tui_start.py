@@ -13,7 +13,7 @@ from tests.command import Command
 from tests.screen import Home, Screen
 
 
-def test_without_a_terminal_it_says_what_to_do(tmp_path: Path) -> None:
+def test_start_without_a_terminal_suggests_a_remedy(tmp_path: Path) -> None:
     command = Command(tmp_path / "home")
     try:
         done = command("ui")
@@ -24,7 +24,7 @@ def test_without_a_terminal_it_says_what_to_do(tmp_path: Path) -> None:
         command.close()
 
 
-def test_it_begins_where_it_is_told_to(home: Home) -> None:
+def test_cockpit_starts_in_the_requested_view(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.until_says("1 of 3 processors")
         assert "/parse" in screen.lines()[1]
@@ -43,7 +43,7 @@ def test_it_begins_where_it_is_told_to(home: Home) -> None:
         ("", {"TERM": "xterm-256color", "NO_COLOR": "1"}, "mono"),
     ],
 )
-def test_the_theme_is_what_the_terminal_can_show(
+def test_theme_matches_terminal_capabilities(
     asked: str, environ: dict[str, str], theme: str
 ) -> None:
     assert choose(asked, environ) == theme
@@ -60,13 +60,13 @@ def test_the_theme_is_what_the_terminal_can_show(
         ({"TERM": "linux"}, "utf-8", True),
     ],
 )
-def test_a_terminal_gets_the_signs_that_it_has(
+def test_symbols_match_terminal_capabilities(
     environ: dict[str, str], encoding: str, plain: bool
 ) -> None:
     assert is_plain(environ, encoding) is plain
 
 
-def test_a_theme_that_is_not_there_is_told() -> None:
+def test_unknown_theme_is_reported() -> None:
     with pytest.raises(InvalidInput):
         choose("pink", {"TERM": "xterm-256color"})
 
@@ -98,7 +98,7 @@ def test_keys_are_rebound_in_a_file(tmp_path: Path) -> None:
         ("[", "keymap.toml"),
     ],
 )
-def test_a_wrong_keymap_is_told(tmp_path: Path, text: str, told: str) -> None:
+def test_invalid_keymap_is_reported(tmp_path: Path, text: str, told: str) -> None:
     file = tmp_path / "keymap.toml"
     file.write_text(text)
     with pytest.raises(Misconfigured) as caught:

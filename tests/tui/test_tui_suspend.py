@@ -23,7 +23,7 @@ class Lender:
         self.back = True
 
 
-def test_what_fails_gives_the_terminal_back_first() -> None:
+def test_failure_restores_the_terminal_first() -> None:
     app = Lender()
 
     def fail() -> None:
@@ -34,7 +34,7 @@ def test_what_fails_gives_the_terminal_back_first() -> None:
     assert app.back
 
 
-def test_ctrl_c_is_for_the_program_in_front() -> None:
+def test_ctrl_c_goes_to_the_foreground_program() -> None:
     app, before = Lender(), signal.getsignal(signal.SIGINT)
 
     def interrupted() -> str:

@@ -21,7 +21,7 @@ WORDS = st.text(st.sampled_from(" &<>\"';]ax0─▲⣿日本é\u00a0"), min_size
 
 
 @given(st.lists(st.lists(st.builds(Segment, WORDS, STYLES)), min_size=1, max_size=4))
-def test_the_text_comes_back_as_it_was(rows: list[list[Segment]]) -> None:
+def test_text_round_trips(rows: list[list[Segment]]) -> None:
     texts = ["".join(part.text for part in row) for row in rows]
     width = max(map(cell_len, texts))
     padded = [text + " " * (width - cell_len(text)) for text in texts]
@@ -59,12 +59,12 @@ def test_colours_are_those_of_the_terminal(style: str, fore: str, back: str) -> 
     assert f'fill="{back}"' in picture
 
 
-def test_what_is_dim_is_nearer_to_its_background() -> None:
+def test_dim_text_is_blended_with_its_background() -> None:
     dim, plain = (svg.paint(Style.parse(style), LIGHT) for style in ("dim", "none"))
     assert plain.fore == "#000000" < dim.fore < plain.back == dim.back
 
 
-def test_each_style_has_a_class_of_its_own_name() -> None:
+def test_each_style_has_a_distinct_class_name() -> None:
     before, after = drawn("x", "bold color(75)"), drawn("x", "bold underline strike color(75)")
     assert ".c5fafff-b{fill:#5fafff;font-weight:bold}" in before
     assert (

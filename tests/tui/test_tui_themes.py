@@ -43,13 +43,13 @@ def weak(color_theme: ColorTheme, under: str, over: str, least: float) -> dict[s
 
 
 @pytest.mark.parametrize("color_theme", KNOWN, ids=lambda color_theme: color_theme.name)
-def test_every_tone_can_be_read(color_theme: ColorTheme) -> None:
+def test_every_tone_has_readable_contrast(color_theme: ColorTheme) -> None:
     places = {("", ""): READ, ("bar", ""): READ, ("", "marked"): READ, ("", "cursor"): SEEN}
     found = {place: weak(color_theme, *place, least) for place, least in places.items()}
     assert {place: tones for place, tones in found.items() if tones} == {}
 
 
-def test_the_measure_is_that_of_wcag() -> None:
+def test_contrast_follows_wcag() -> None:
     assert contrast("#000000", "#ffffff") == pytest.approx(21)
     assert contrast("#777777", "#ffffff") == pytest.approx(4.48, abs=0.01)
     assert contrast("#ff0000", "#ff0000") == 1
@@ -57,7 +57,7 @@ def test_the_measure_is_that_of_wcag() -> None:
 
 @pytest.mark.parametrize("over", ["cursor", "marked"])
 @pytest.mark.parametrize("tone", [Tone.CHIP, Tone.MATCH, Tone.HERE])
-def test_what_has_a_ground_of_its_own_keeps_its_colours_in_a_row_that_stands_out(
+def test_cells_with_a_background_keep_their_colours_in_a_highlighted_row(
     tone: Tone, over: str
 ) -> None:
     plain, there = (_style("dark", tone, "", laid) for laid in ("", over))
@@ -65,7 +65,7 @@ def test_what_has_a_ground_of_its_own_keeps_its_colours_in_a_row_that_stands_out
 
 
 @pytest.mark.parametrize("name", ["light", "contrast"])
-def test_a_theme_that_is_made_for_a_ground_paints_it_everywhere(home: Home, name: str) -> None:
+def test_theme_with_a_background_paints_it_everywhere(home: Home, name: str) -> None:
     async def play(shown: Screen) -> None:
         for key in ("1", "3", "5", "question_mark"):
             await shown.press(key)
@@ -78,7 +78,7 @@ def test_a_theme_that_is_made_for_a_ground_paints_it_everywhere(home: Home, name
 
 @pytest.mark.parametrize("place", [("bar", ""), ("", "cursor")])
 @pytest.mark.parametrize("name", ["ansi", "mono"])
-def test_what_is_reversed_is_no_patchwork_and_chips_stand_out(
+def test_reversed_text_is_uniform_and_chips_have_contrast(
     name: str, place: tuple[str, str]
 ) -> None:
     color_theme = THEMES[name]

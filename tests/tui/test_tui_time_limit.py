@@ -12,7 +12,7 @@ from tests.screen import Home, Screen
 SLOW = "import time; print('half way', flush=True); time.sleep(600)"
 
 
-def test_what_was_printed_is_kept_and_the_command_for_a_shell_is_named(
+def test_timeout_keeps_the_output_and_shows_the_shell_command(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(programs, "PATIENCE", 5.0)
@@ -25,7 +25,7 @@ def test_what_was_printed_is_kept_and_the_command_for_a_shell_is_named(
     ]
 
 
-def test_a_typed_command_is_named_as_a_shell_takes_it(
+def test_typed_command_is_shown_in_shell_syntax(
     home: Home, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(programs, "PATIENCE", 0.01)

@@ -3,14 +3,14 @@
 from datetime import timedelta
 
 from flowctl.model.cluster.reports import Sample
-from tests import shopfloor
+from tests import sample_cluster
 from tests.screen import Home, Screen
 
 QUEUE = "orders.parse.rows-enrich.one"
 
 
 def test_a_tree_folds_and_unfolds(home: Home) -> None:
-    shopfloor.fill(home.control)
+    sample_cluster.fill(home.control)
 
     async def play(screen: Screen) -> None:
         await screen.type(":tree")
@@ -42,8 +42,8 @@ def test_a_tree_folds_and_unfolds(home: Home) -> None:
     home.play(play)
 
 
-def test_what_is_folded_stays_so_when_one_comes_back(home: Home) -> None:
-    shopfloor.fill(home.control)
+def test_folded_nodes_stay_folded_after_returning(home: Home) -> None:
+    sample_cluster.fill(home.control)
 
     async def play(screen: Screen) -> None:
         await screen.type(":tree")
@@ -59,7 +59,7 @@ def test_what_is_folded_stays_so_when_one_comes_back(home: Home) -> None:
 
 
 def test_processors_are_scaled_and_queues_purged_in_the_tree(home: Home) -> None:
-    shopfloor.fill(home.control)
+    sample_cluster.fill(home.control)
 
     async def play(screen: Screen) -> None:
         await screen.press("5")
@@ -79,8 +79,8 @@ def test_processors_are_scaled_and_queues_purged_in_the_tree(home: Home) -> None
     home.play(play)
 
 
-def test_used_by_goes_back_to_where_it_begins(home: Home) -> None:
-    shopfloor.fill(home.control)
+def test_used_by_traces_back_to_the_source(home: Home) -> None:
+    sample_cluster.fill(home.control)
 
     async def play(screen: Screen) -> None:
         await screen.type(":queues /^orders.store.save$")
@@ -95,8 +95,8 @@ def test_used_by_goes_back_to_where_it_begins(home: Home) -> None:
     home.play(play)
 
 
-def test_s_on_a_plug_shows_what_came_and_what_was_done(home: Home) -> None:
-    shopfloor.fill(home.control)
+def test_s_on_a_plug_shows_incoming_and_processed_messages(home: Home) -> None:
+    sample_cluster.fill(home.control)
     now = home.control.clock.now()
     home.control.store.scheduling.sample(
         [

@@ -13,7 +13,7 @@ from flowctl.errors import StateUnavailable
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control, open_control
 from flowctl.tui.core.listview import ListView
-from tests import shopfloor
+from tests import sample_cluster
 from tests.screen import PATIENCE, Home, Screen
 
 Play = Callable[[Screen], Awaitable[None]]
@@ -98,7 +98,7 @@ def test_a_command_about_the_object_under_the_cursor_waits_for_it(
     play(act)
 
 
-def test_what_waits_is_shown_and_escape_discards_it(
+def test_buffered_keys_are_shown_and_escape_discards_them(
     play: Callable[[Play], None], store: Slow
 ) -> None:
     async def act(screen: Screen) -> None:
@@ -120,7 +120,9 @@ def test_what_waits_is_shown_and_escape_discards_it(
     play(act)
 
 
-def test_who_opens_another_view_has_moved_on(play: Callable[[Play], None], store: Slow) -> None:
+def test_opening_another_view_does_not_wait_for_buffered_keys(
+    play: Callable[[Play], None], store: Slow
+) -> None:
     async def act(screen: Screen) -> None:
         store.answers.clear()
         await screen.press("5", "j", "enter", "4")
@@ -133,7 +135,7 @@ def test_who_opens_another_view_has_moved_on(play: Callable[[Play], None], store
     play(act)
 
 
-def test_a_question_is_not_answered_before_it_is_seen(
+def test_typeahead_does_not_answer_an_unseen_prompt(
     play: Callable[[Play], None], store: Slow, home: Home
 ) -> None:
     async def act(screen: Screen) -> None:
@@ -163,7 +165,7 @@ def test_keys_are_ignored_with_a_message_where_the_data_cannot_be_read(
     play(act)
 
 
-def test_a_graph_is_searched_for_what_was_typed_before_it_was_there(
+def test_search_typed_before_the_graph_loads_is_applied(
     play: Callable[[Play], None], store: Slow
 ) -> None:
     async def act(screen: Screen) -> None:
@@ -180,8 +182,8 @@ def test_a_graph_is_searched_for_what_was_typed_before_it_was_there(
     play(act)
 
 
-def test_a_page_is_known_to_the_first_key(home: Home) -> None:
-    shopfloor.fill(home.control)
+def test_page_size_is_known_at_the_first_key_press(home: Home) -> None:
+    sample_cluster.fill(home.control)
 
     async def act(screen: Screen) -> None:
         await screen.press("5")

@@ -15,7 +15,7 @@ def cpus(home: Home) -> int:
     return processors.find(home.control, "shop/mail").spec.cpus
 
 
-def test_what_was_done_elsewhere_is_taken_back_only_after_a_yes(home: Home) -> None:
+def test_undoing_a_change_made_elsewhere_requires_confirmation(home: Home) -> None:
     async def play(screen: Screen) -> None:
         scale_elsewhere(home)
         screen.clock.pass_by(600)
@@ -36,7 +36,7 @@ def test_what_was_done_elsewhere_is_taken_back_only_after_a_yes(home: Home) -> N
     home.play(play)
 
 
-def test_behind_something_that_holds_for_good_nothing_is_taken_back_unasked(home: Home) -> None:
+def test_undo_past_an_irreversible_change_requires_confirmation(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")
         await screen.until_says("3 processors")

@@ -79,7 +79,7 @@ def test_columns_are_those_of_the_file_and_are_read_again(home: Home) -> None:
         ("plugins.toml", '[a]\nkey="T"\nrun=["x"]\n[b]\nkey="T"\nrun=["y"]', "T is already bound"),
     ],
 )  # fmt: skip
-def test_what_cannot_be_is_told_with_its_line(
+def test_invalid_configuration_is_reported_with_its_line(
     tmp_path: Path, file: str, text: str, said: str
 ) -> None:
     (tmp_path / file).write_text(text)
@@ -144,7 +144,7 @@ background = true
 """
 
 
-def test_plugins_run_lines_and_programs_about_what_is_under_the_cursor(home: Home) -> None:
+def test_plugins_run_commands_and_programs_on_the_selected_object(home: Home) -> None:
     file = home.folder / "touched"
     (home.folder / "plugins.toml").write_text(PLUGINS.replace("FILE", str(file)))
 
@@ -186,7 +186,7 @@ def test_plugins_are_explained_and_found(home: Home) -> None:
     home.play(play, size=(100, 60))
 
 
-def test_what_is_dangerous_is_refused_where_nothing_is_changed(home: Home) -> None:
+def test_dangerous_plugin_is_rejected_in_read_only_mode(home: Home) -> None:
     file = home.folder / "touched"
     (home.folder / "plugins.toml").write_text(PLUGINS.replace("FILE", str(file)))
 
@@ -200,7 +200,7 @@ def test_what_is_dangerous_is_refused_where_nothing_is_changed(home: Home) -> No
     home.play(play, wishes=CockpitOptions(readonly=True))
 
 
-def test_what_the_page_shows_can_be_written(tmp_path: Path) -> None:
+def test_documented_configuration_examples_load(tmp_path: Path) -> None:
     page = (Path(__file__).parents[2] / "docs" / "customs.md").read_text()
     columns, keymap, keys, rules = re.findall(
         r"^```toml\n(.*?)^```$", page, re.MULTILINE | re.DOTALL

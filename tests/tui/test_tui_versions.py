@@ -72,7 +72,7 @@ def test_the_versions_of_a_processor(home: Home) -> None:
 
 
 @pytest.mark.parametrize(("width", "height"), SIZES)
-def test_versions_look_as_they_did(home: Home, width: int, height: int) -> None:
+def test_versions_match_their_snapshot(home: Home, width: int, height: int) -> None:
     change(home)
 
     async def play(screen: Screen) -> None:

@@ -44,7 +44,7 @@ async def read_until(line: aiohttp.ClientWebSocketResponse, text: str) -> str:
     return seen
 
 
-def test_the_link_is_good_once_and_leads_to_the_cockpit(home: Home) -> None:
+def test_link_works_once_and_opens_the_cockpit(home: Home) -> None:
     async def visit(link: str) -> None:
         assert re.fullmatch(r"http://127\.0\.0\.1:\d+/\?token=\S{32}", link)
         base = link.partition("/?")[0]
@@ -75,7 +75,7 @@ def test_the_link_is_good_once_and_leads_to_the_cockpit(home: Home) -> None:
         asyncio.run(visit(link))
 
 
-def test_a_browser_shows_it_and_asks_nobody_else(home: Home, tmp_path: Path) -> None:
+def test_browser_shows_the_cockpit_without_external_requests(home: Home, tmp_path: Path) -> None:
     need(browser.CHROMIUM is not None, "Chromium")
 
     async def visit(base: str, link: str) -> None:

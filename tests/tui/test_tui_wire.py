@@ -32,7 +32,7 @@ def test_only_changed_cells_are_sent(home: Home) -> None:
     home.play(play)
 
 
-def test_what_is_as_it_was_sends_nothing(home: Home) -> None:
+def test_unchanged_screen_sends_nothing(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("4")
         await screen.until_says("queues")

@@ -65,7 +65,7 @@ LEAVES = [leaf for name, place in COMMANDS.items() for leaf in leaves(load(place
 
 
 @pytest.mark.parametrize(("path", "command"), LEAVES, ids=[" ".join(path) for path, _ in LEAVES])
-def test_a_line_of_flowctl_does_the_same_after_a_colon(
+def test_flowctl_command_works_the_same_after_a_colon(
     words: Words, path: tuple[str, ...], command: Any
 ) -> None:
     asked = [param for param in command.params if param.param_type_name == "argument"]
@@ -79,7 +79,7 @@ def test_a_line_of_flowctl_does_the_same_after_a_colon(
     assert parse(" ".join([*line, "--help"]), words, NAMES) == Shell((*line, "--help"))
 
 
-def test_a_view_opens_by_each_of_its_words(words: Words) -> None:
+def test_view_opens_by_each_of_its_aliases(words: Words) -> None:
     for word, view in words.views.items():
         assert parse(word, words, NAMES) == Open(view), word
         assert parse(f"{word} /a.x 1", words, NAMES) == Open(view, "a.x 1"), word

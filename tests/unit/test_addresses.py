@@ -41,7 +41,7 @@ def settings(tmp_path: Path, **values: str) -> Settings:
         ("amqps://me:x@mq//", "mq", 5671, "me", "x", "/"),
     ],
 )
-def test_every_way_to_write_the_address_of_rabbitmq_means_one_place(
+def test_all_rabbitmq_url_forms_resolve_to_the_same_address(
     tmp_path: Path, url: str, host: str, port: int, user: str, password: str, virtual_host: str
 ) -> None:
     found = pika.URLParameters(settings(tmp_path, broker=url).broker)
@@ -65,7 +65,7 @@ def test_every_way_to_write_the_address_of_rabbitmq_means_one_place(
         (f"amqp://me:{SECRET}", "an invalid port"),
     ],
 )
-def test_what_cannot_be_used_is_refused_with_its_cause(tmp_path: Path, url: str, why: str) -> None:
+def test_invalid_address_is_rejected_with_its_cause(tmp_path: Path, url: str, why: str) -> None:
     with pytest.raises(Misconfigured, match=why) as refused:
         settings(tmp_path, broker=url)
     assert SECRET not in f"{refused.value} {refused.value.remedy}"
@@ -80,7 +80,7 @@ def test_what_cannot_be_used_is_refused_with_its_cause(tmp_path: Path, url: str,
         "db+postgresql://me:x@db:5433/flow?sslmode=require",
     ],
 )
-def test_sqlalchemy_s_addresses_of_postgres_are_those_of_libpq(tmp_path: Path, url: str) -> None:
+def test_sqlalchemy_postgres_urls_are_converted_for_libpq(tmp_path: Path, url: str) -> None:
     assert settings(tmp_path, state=url).state == "postgresql://me:x@db:5433/flow?sslmode=require"
 
 

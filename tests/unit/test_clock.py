@@ -5,13 +5,13 @@ from math import inf
 from flowctl.clock import LEAST, time_left, until_deadline, within
 
 
-def test_without_a_deadline_a_wait_takes_what_it_allows_itself() -> None:
+def test_wait_without_a_deadline_uses_its_own_timeout() -> None:
     assert until_deadline() == inf
     with within(None):
         assert time_left(30.0) == 30.0
 
 
-def test_the_earliest_deadline_counts_and_ends_with_its_act() -> None:
+def test_earliest_deadline_applies_and_ends_with_its_scope() -> None:
     with within(10.0):
         with within(1000.0):
             assert LEAST < time_left(30.0) <= 10.0

@@ -54,7 +54,7 @@ def test_an_installed_unit_reads_the_files_by_their_path(root: Path, tmp_path: P
     assert (settings.state, settings.broker) == (URLS["state"], URLS["broker"])
 
 
-def test_a_daemon_prefers_files_of_its_own(root: Path, tmp_path: Path) -> None:
+def test_daemon_prefers_its_dedicated_files(root: Path, tmp_path: Path) -> None:
     own = {"state": "postgresql://host7@db/flowctl", "broker": "amqp://host7:secret@mq/"}
     for name, url in own.items():
         (root / f"etc/credstore/flowctl-agentd.{name}").write_text(url)
@@ -66,7 +66,7 @@ def test_a_daemon_prefers_files_of_its_own(root: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("lost", ["state", "broker"])
-def test_a_daemon_whose_file_is_lost_says_so_and_does_not_start(
+def test_daemon_with_a_missing_file_reports_it_and_does_not_start(
     root: Path, tmp_path: Path, lost: str
 ) -> None:
     files = {f"/etc/credstore/flowctl.{name}": url for name, url in URLS.items() if name != lost}
@@ -85,7 +85,7 @@ def test_servers_of_the_configuration_file_are_required_too(tmp_path: Path) -> N
     assert load(environ | {"FLOWCTL_CONFIG": str(file)}).broker.startswith("embedded:")
 
 
-def test_a_machine_that_was_installed_alone_serves_alone(tmp_path: Path) -> None:
+def test_standalone_installation_uses_embedded_servers(tmp_path: Path) -> None:
     environ = started(unit_in(tmp_path / "root"), tmp_path, {})
     assert load(environ).embedded
 

@@ -61,7 +61,7 @@ def test_a_type_is_first_used_by_many_threads() -> None:
     assert (done.returncode, done.stdout.strip()) == (0, "well"), done.stderr[-2000:]
 
 
-def test_what_does_not_fit_is_refused_with_its_place() -> None:
+def test_invalid_value_is_rejected_with_its_location() -> None:
     with pytest.raises(msgspec.ValidationError, match=r"\$\[1\]"):
         decoding.decode('[1, "x"]', list[int])
     with pytest.raises(msgspec.ValidationError, match=r"\$\[1\]"):

@@ -14,7 +14,7 @@ PUBLIC = encryption.public_key_of(PRIVATE)
 
 
 @given(st.text(alphabet=st.characters(exclude_categories=["Cs"])))
-def test_a_value_comes_back(value: str) -> None:
+def test_value_round_trips(value: str) -> None:
     assert encryption.decrypt(encryption.encrypt(value, PUBLIC, "a/b"), PRIVATE, "a/b") == value
 
 
@@ -44,6 +44,6 @@ def test_the_same_value_is_encrypted_differently_each_time() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "flowctl-private-key-", "flowctl-private-key-AAAA", "ä", "%"])
-def test_other_text_is_no_private_key(text: str) -> None:
+def test_invalid_private_key_is_rejected(text: str) -> None:
     with pytest.raises(Malformed):
         encryption.public_key_of(text)

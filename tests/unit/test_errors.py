@@ -61,7 +61,7 @@ def shown(error: BaseException) -> object:
 
 @pytest.mark.parametrize("way", COPIES)
 @pytest.mark.parametrize("kind", CLASSES, ids=lambda kind: kind.__name__)
-def test_an_error_keeps_all_that_it_says(kind: type[FlowError], way: str) -> None:
+def test_pickled_error_keeps_all_its_fields(kind: type[FlowError], way: str) -> None:
     error = made(kind)
     assert vars(error).keys() >= {"message", "remedy", "__notes__"}
     assert shown(COPIES[way](error)) == shown(error)
@@ -89,7 +89,7 @@ def hide(secret: str) -> None:
         raise errors.Misconfigured("an odd URL") from None
 
 
-def test_a_cause_that_was_hidden_stays_at_home() -> None:
+def test_suppressed_cause_is_not_pickled() -> None:
     with pytest.raises(errors.Misconfigured) as caught:
         hide("amqp://me:secret@mq/")
     assert b"secret" not in pickle.dumps(caught.value)
@@ -99,7 +99,7 @@ def fail(kind: type[FlowError]) -> None:
     raise made(kind)
 
 
-def test_a_pool_of_processes_raises_them_here() -> None:
+def test_errors_propagate_from_a_process_pool() -> None:
     with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as pool:
         for kind in CLASSES:
             error = pool.submit(fail, kind).exception(timeout=90)

@@ -33,7 +33,7 @@ def modules() -> Iterator[ModuleType]:
                 yield importlib.import_module(walk_package.name)
 
 
-def test_examples_are_true() -> None:
+def test_docstring_examples_pass() -> None:
     runner = doctest.DocTestRunner(verbose=False)
     for module in modules():
         if ">>>" not in Path(str(module.__file__)).read_text():

@@ -12,7 +12,7 @@ NOW = datetime(2026, 11, 5, 12, 0, tzinfo=UTC)
 
 
 @pytest.mark.parametrize("module", [formatting, kinds])
-def test_the_examples_in_the_docstrings_hold(module: object) -> None:
+def test_docstring_examples_pass(module: object) -> None:
     assert doctest.testmod(module).failed == 0  # type: ignore[arg-type]
 
 
@@ -41,14 +41,14 @@ def test_durations_show_two_units(seconds: float | None, shown: str) -> None:
     assert formatting.duration(seconds) == shown
 
 
-def test_ages_tell_past_and_future_apart() -> None:
+def test_ages_distinguish_past_and_future() -> None:
     assert formatting.age(NOW - timedelta(seconds=90), NOW) == "1m30s"
     assert formatting.age(NOW + timedelta(seconds=5), NOW) == "in 5s"
     assert formatting.age(NOW + timedelta(seconds=0.5), NOW) == "0s"
     assert formatting.age(None, NOW) == "-"
 
 
-def test_what_was_recorded_cannot_move_the_cursor() -> None:
+def test_recorded_text_cannot_move_the_cursor() -> None:
     assert "\x1b" not in formatting.printable("a\x1b[2Jb\r\n\x07")
     assert formatting.printable("größe 木") == "größe 木"
 

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from flowctl.process.log import JsonFormatter
 
 
-def test_a_record_says_its_moment_for_readers_in_every_time_zone() -> None:
+def test_record_timestamp_includes_the_time_zone() -> None:
     record = logging.makeLogRecord({"msg": "ready", "created": 1_792_890_000.25, "msecs": 250.0})
     told = json.loads(JsonFormatter().format(record))["at"]
     assert datetime.fromisoformat(told) == datetime.fromtimestamp(record.created, UTC)

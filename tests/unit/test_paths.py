@@ -46,7 +46,7 @@ def test_a_user_without_a_name_needs_one_home_only(environ: dict[str, str]) -> N
 
 @pytest.mark.usefixtures("nameless")
 @pytest.mark.parametrize("environ", [{}, {"HOME": ""}, {"FLOWCTL_DATA": "/srv/data"}])
-def test_without_any_home_one_sentence_names_the_variable(environ: dict[str, str]) -> None:
+def test_missing_home_error_names_the_variable(environ: dict[str, str]) -> None:
     with pytest.raises(Misconfigured, match=f"user {os.getuid()} is not in /etc/passwd") as refused:
         find_paths(environ)
     assert "FLOWCTL_HOME" in refused.value.remedy
@@ -62,7 +62,7 @@ def test_a_relative_home_is_refused_and_a_relative_xdg_folder_ignored() -> None:
 
 
 @pytest.mark.usefixtures("nameless")
-def test_a_tilde_without_a_home_is_a_sentence() -> None:
+def test_tilde_without_a_home_gives_a_clear_error() -> None:
     with pytest.raises(Misconfigured, match="the home folder is unknown"):
         expand("~/x")
     assert expand("/x") == Path("/x")

@@ -37,7 +37,9 @@ def told(config: Path, line: str = "", **environ: str) -> Settings:
     return load({"FLOWCTL_CONFIG": str(config), **environ}, {"context": line})
 
 
-def test_what_the_file_chose_counts_and_says_where_it_is(config: Path, tmp_path: Path) -> None:
+def test_context_selected_in_the_file_applies_and_names_its_source(
+    config: Path, tmp_path: Path
+) -> None:
     found = told(config)
     assert (found.context, found.theme, found.network) == ("lab", "light", "shop")
     assert found.state == f"sqlite:///{tmp_path}/lab/data/state.db"
@@ -47,7 +49,7 @@ def test_what_the_file_chose_counts_and_says_where_it_is(config: Path, tmp_path:
     assert found.origin["context"] == str(config)
 
 
-def test_the_line_beats_the_environment_which_beats_the_file(config: Path) -> None:
+def test_flag_overrides_environment_overrides_file(config: Path) -> None:
     assert told(config, FLOWCTL_CONTEXT="prod").context == "prod"
     found = told(config, "prod", FLOWCTL_CONTEXT="lab", FLOWCTL_STATE="sqlite:////tmp/x.db")
     assert found.state == "postgresql://me:secret@db/flowctl"
@@ -55,7 +57,7 @@ def test_the_line_beats_the_environment_which_beats_the_file(config: Path) -> No
     assert told(config, FLOWCTL_NETWORK="mine", FLOWCTL_CONTEXT="prod").network == "mine"
 
 
-def test_a_project_chooses_and_says_no_address(
+def test_project_file_selects_a_context_but_sets_no_address(
     config: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     inside = tmp_path / "project" / "deep"
@@ -72,16 +74,14 @@ def test_a_project_chooses_and_says_no_address(
         told(config)
 
 
-def test_default_is_what_there_is_without_a_context(config: Path, tmp_path: Path) -> None:
+def test_default_context_is_the_settings_without_a_context(config: Path, tmp_path: Path) -> None:
     found = told(config, "default", FLOWCTL_DATA=str(tmp_path / "data"))
     assert found.context == "default"
     assert found.state == f"sqlite:///{tmp_path}/data/state.db"
     assert not found.readonly
 
 
-def test_the_file_of_a_home_counts_where_the_context_says_nothing(
-    config: Path, tmp_path: Path
-) -> None:
+def test_home_file_applies_where_the_context_has_no_value(config: Path, tmp_path: Path) -> None:
     (tmp_path / "lab").mkdir()
     (tmp_path / "lab" / "config.toml").write_text(
         f'theme = "mono"\nagent = "bench"\nstate = "sqlite:///{tmp_path}/other.db"\n'
@@ -92,12 +92,12 @@ def test_the_file_of_a_home_counts_where_the_context_says_nothing(
     assert found.state == f"sqlite:///{tmp_path}/other.db"
 
 
-def test_the_state_of_one_cluster_never_meets_the_broker_of_another(config: Path) -> None:
+def test_database_and_broker_of_different_clusters_are_never_mixed(config: Path) -> None:
     with pytest.raises(Misconfigured, match="two clusters"):
         told(config, FLOWCTL_STATE="sqlite:////tmp/x.db", FLOWCTL_CONTEXT="prod")
 
 
-def test_children_see_the_same(config: Path) -> None:
+def test_child_processes_see_the_same_context(config: Path) -> None:
     found = told(config, "prod")
     daemon, another = load(found.environment()), load(found.same_person())
     assert (daemon.context, daemon.state, daemon.readonly) == ("default", found.state, False)
@@ -118,7 +118,7 @@ def test_children_see_the_same(config: Path) -> None:
         ("context = 'nowhere'", 'unknown context "nowhere"'),
     ],
 )
-def test_complaints_name_the_place(tmp_path: Path, text: str, complaint: str) -> None:
+def test_errors_name_the_location(tmp_path: Path, text: str, complaint: str) -> None:
     file = tmp_path / "config.toml"
     file.write_text(text)
     with pytest.raises(Misconfigured) as caught:
@@ -133,9 +133,7 @@ def test_passwords_in_contexts_make_the_file_private(config: Path) -> None:
         told(config)
 
 
-def test_a_folder_that_cannot_be_looked_into_holds_no_project(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_unreadable_folder_has_no_project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     there = Path.is_file
 
     def closed(path: Path) -> bool:

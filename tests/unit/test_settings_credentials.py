@@ -19,7 +19,7 @@ def test_a_credential_of_systemd_is_a_url(tmp_path: Path) -> None:
     assert settings.broker.startswith("embedded:")
 
 
-def test_the_environment_counts_more(tmp_path: Path) -> None:
+def test_environment_overrides_credentials(tmp_path: Path) -> None:
     (tmp_path / "flowctl.state").write_text(URL)
     environ = {
         "FLOWCTL_HOME": str(tmp_path / "home"),
@@ -29,7 +29,7 @@ def test_the_environment_counts_more(tmp_path: Path) -> None:
     assert load(environ).state == "postgresql://other/db"
 
 
-def test_credentials_that_cannot_be_read_are_not_passed_over(monkeypatch, tmp_path):
+def test_unreadable_credentials_are_not_ignored(monkeypatch, tmp_path):
     def closed(path):
         if path.is_relative_to("/run/credentials"):
             raise PermissionError(13, "Permission denied")

@@ -8,7 +8,7 @@ from flowctl.config.settings import load
 from flowctl.errors import Misconfigured
 
 
-def test_a_home_that_cannot_be_made_is_a_sentence(tmp_path: Path) -> None:
+def test_uncreatable_home_gives_a_clear_error(tmp_path: Path) -> None:
     taken = tmp_path / "taken"
     taken.write_text("a file")
     with pytest.raises(Misconfigured, match="cannot create the folder") as told:

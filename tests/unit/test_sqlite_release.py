@@ -22,7 +22,7 @@ NEWER = {
 """What later releases brought, with the release."""
 
 
-def test_a_release_that_is_too_old_is_one_sentence() -> None:
+def test_too_old_release_gives_a_clear_error() -> None:
     check_sqlite((*OLDEST, 0))
     with pytest.raises(Misconfigured, match=r"SQLite 3\.26\.0 is too old: flowctl needs 3\.34"):
         check_sqlite((3, 26, 0))

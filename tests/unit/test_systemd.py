@@ -17,7 +17,7 @@ def _listen(address: str) -> socket.socket:
     return listener
 
 
-def test_words_arrive_in_one_datagram(tmp_path: Path) -> None:
+def test_notifications_arrive_in_one_datagram(tmp_path: Path) -> None:
     address = str(tmp_path / "notify")
     with _listen(address) as listener:
         assert notify(READY, status("3 workers\nserve"), environ={"NOTIFY_SOCKET": address})
@@ -32,5 +32,5 @@ def test_an_abstract_address_begins_with_an_at_sign() -> None:
 
 
 @pytest.mark.parametrize("address", ["", "vsock:2:1234", "/nowhere/at/all"])
-def test_nobody_listens(address: str) -> None:
+def test_missing_listener_is_harmless(address: str) -> None:
     assert not notify(READY, environ={"NOTIFY_SOCKET": address})

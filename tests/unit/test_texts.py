@@ -17,7 +17,7 @@ TEXT = '{"name": "Zoë"}\n{"price": "5 €"}\n'
     "encoding",
     ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-le"],
 )
-def test_text_that_tells_its_encoding_is_read(tmp_path: Path, encoding: str) -> None:
+def test_text_with_a_detectable_encoding_is_read(tmp_path: Path, encoding: str) -> None:
     file = tmp_path / "a.jsonl"
     file.write_bytes(TEXT.encode(encoding))
     assert texts.read(file) == TEXT
@@ -27,7 +27,7 @@ def test_text_that_tells_its_encoding_is_read(tmp_path: Path, encoding: str) -> 
     assert list(texts.lines(io.BytesIO(TEXT.encode(encoding)), "a")) == TEXT.splitlines()
 
 
-def test_a_byte_order_mark_of_the_other_end_is_read() -> None:
+def test_opposite_endian_byte_order_mark_is_read() -> None:
     assert texts.decode(b"\xfe\xff" + TEXT.encode("utf-16-be"), "a") == TEXT
 
 

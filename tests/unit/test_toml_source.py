@@ -32,11 +32,11 @@ a.b = 1
         (["absent"], "", 0),
     ],
 )
-def test_the_line_of_what_is_written(keys: list[str], word: str, line: int) -> None:
+def test_line_of_a_key_is_found(keys: list[str], word: str, line: int) -> None:
     assert line_of(TEXT, keys, word) == line
 
 
-def test_what_is_no_toml_is_told_with_its_line() -> None:
+def test_invalid_toml_is_reported_with_its_line() -> None:
     with pytest.raises(Misconfigured, match=r"x\.toml:3: "):
         parse("a = 1\n\nb = = 2\n", "x.toml")
 

@@ -46,7 +46,7 @@ def owner() -> Iterator[Owner]:
     made.thread.join(PATIENCE)
 
 
-def test_others_act_while_the_owner_waits(owner: Owner) -> None:
+def test_other_threads_run_actions_while_the_owner_waits(owner: Owner) -> None:
     acts = []
     assert owner.turn.borrow(lambda: acts.append((get_ident(), owner.turn.is_mine)))
     assert acts == [(get_ident(), True)]
@@ -57,13 +57,13 @@ def test_others_act_while_the_owner_waits(owner: Owner) -> None:
     assert acts
 
 
-def test_nobody_acts_during_an_act(owner: Owner) -> None:
+def test_actions_are_mutually_exclusive(owner: Owner) -> None:
     refused = []
     assert owner.turn.borrow(lambda: refused.append(owner.turn.borrow(refused.clear)))
     assert refused == [False]
 
 
-def test_the_owner_raises_what_an_act_raised(owner: Owner) -> None:
+def test_owner_reraises_action_errors(owner: Owner) -> None:
     def act() -> None:
         raise ValueError("mine")
 
@@ -72,7 +72,7 @@ def test_the_owner_raises_what_an_act_raised(owner: Owner) -> None:
     assert str(owner.error) == "mine"
 
 
-def test_an_interrupted_act_is_an_error_of_the_owner(owner: Owner) -> None:
+def test_interrupted_action_is_an_error_of_the_owner(owner: Owner) -> None:
     def act() -> None:
         raise KeyboardInterrupt
 
@@ -86,7 +86,7 @@ def _time_out(_number: int, _frame: object) -> None:
     raise TimeoutError("the time limit of the program")
 
 
-def test_a_time_limit_of_the_program_interrupts_its_act(owner: Owner) -> None:
+def test_program_time_limit_interrupts_its_action(owner: Owner) -> None:
     before = signal.signal(signal.SIGUSR1, _time_out)
     try:
         with pytest.raises(TimeoutError, match="time limit of the program"):
@@ -107,7 +107,7 @@ def test_a_recursion_of_the_program_that_is_too_deep_is_its_own_error(owner: Own
     assert isinstance(owner.error, InterruptedError)
 
 
-def test_nobody_acts_after_a_failure_before_the_owner_has_raised_it() -> None:
+def test_no_action_runs_until_the_owner_has_raised_a_failure() -> None:
     owner, acts = Owner(is_slow=True), []
 
     def fail() -> None:

@@ -11,7 +11,7 @@ def _is_rung(number: int) -> bool:
     return bool(select.select([number], [], [], 0)[0])
 
 
-def test_all_are_rung_and_the_bells_of_the_dead_go(tmp_path: Path) -> None:
+def test_all_listeners_are_woken_and_dead_pipes_are_removed(tmp_path: Path) -> None:
     folder = tmp_path / "bells"
     (_, first), (path, second) = (wakeup.open_pipe_in(folder, name) for name in "ab")
     wakeup.notify_all(folder)
@@ -25,7 +25,7 @@ def test_all_are_rung_and_the_bells_of_the_dead_go(tmp_path: Path) -> None:
     os.close(first)
 
 
-def test_a_bell_that_nobody_attends_to_holds_up_nobody(tmp_path: Path) -> None:
+def test_unread_pipe_blocks_no_sender(tmp_path: Path) -> None:
     path, number = wakeup.open_pipe_in(tmp_path, "a")
     with path.open("wb", buffering=0) as full:
         os.set_blocking(full.fileno(), False)
@@ -36,6 +36,6 @@ def test_a_bell_that_nobody_attends_to_holds_up_nobody(tmp_path: Path) -> None:
     os.close(number)
 
 
-def test_where_nobody_ever_listened_ringing_does_nothing(tmp_path: Path) -> None:
+def test_wakeup_without_listeners_does_nothing(tmp_path: Path) -> None:
     wakeup.notify_all(tmp_path / "gone")
     assert list(tmp_path.iterdir()) == []

@@ -11,7 +11,7 @@ SHORT = 0.05
 LONG = 90.0
 
 
-def test_one_at_a_time_and_then_the_next(tmp_path: Path) -> None:
+def test_writers_hold_the_lock_one_at_a_time(tmp_path: Path) -> None:
     first, second = Gate(tmp_path), Gate(tmp_path)
     first.enter(LONG)
     entered = threading.Event()
@@ -35,7 +35,7 @@ def test_one_at_a_time_and_then_the_next(tmp_path: Path) -> None:
     second.close()
 
 
-def test_who_gave_up_waiting_holds_up_nobody(tmp_path: Path) -> None:
+def test_waiter_that_timed_out_blocks_no_other(tmp_path: Path) -> None:
     holder, impatient, patient = Gate(tmp_path), Gate(tmp_path), Gate(tmp_path)
     holder.enter(LONG)
     for _ in range(3):
@@ -50,7 +50,7 @@ def test_who_gave_up_waiting_holds_up_nobody(tmp_path: Path) -> None:
         gate.close()
 
 
-def test_who_has_just_written_cannot_overtake(tmp_path: Path) -> None:
+def test_previous_writer_cannot_overtake_waiters(tmp_path: Path) -> None:
     order: list[str] = []
     hog, other = Gate(tmp_path), Gate(tmp_path)
     hog.enter(LONG)

@@ -9,10 +9,10 @@ from agentd.machine.inputs import AssignmentsRead, Built, DatabaseUnavailable, E
 from agentd.machine.machine import Machine
 from agentd.supervisor.event_sources import Builders, ProcessEnded, QueueItem
 from flowctl.clock import SystemClock
-from tests.playbook import FIRST, SITE, assigned
+from tests.agent_transcript import FIRST, SITE, assigned
 
 
-def test_whatever_is_listed_anew_is_news_for_the_workers() -> None:
+def test_every_new_assignment_listing_notifies_workers() -> None:
     did: list[str] = []
     worker_processes: Any = SimpleNamespace(
         notify_workers=lambda: did.append("ring"), read_reports=dict, renew_heartbeat=lambda: True,
@@ -42,7 +42,7 @@ def test_whatever_is_listed_anew_is_news_for_the_workers() -> None:
     assert did == ["Tick", "DatabaseUnavailable", "AssignmentsRead", "ring"]
 
 
-def test_a_worker_that_ended_before_anybody_watched_it_is_one_that_was_started() -> None:
+def test_worker_that_exits_before_being_watched_counts_as_started() -> None:
     key, inbox = Key("shop", "parse.deploy1"), SimpleQueue[QueueItem]()
     worker_processes: Any = SimpleNamespace(
         notify_workers=print, read_reports=dict, renew_heartbeat=lambda: True, trim_logs=lambda: None,

@@ -132,14 +132,14 @@ and the repository exists.
         ("", ""),
     ],
 )  # fmt: skip
-def test_the_reason_is_found_among_what_was_printed(output: str, reason: str) -> None:
+def test_reason_is_extracted_from_the_output(output: str, reason: str) -> None:
     found = reason_in(output.splitlines())
     assert found.startswith(reason)
     assert "\n" not in found
     assert reason or not found
 
 
-def test_the_last_lines_stand_below_the_reason(tmp_path: Path) -> None:
+def test_last_output_lines_follow_the_reason(tmp_path: Path) -> None:
     log = BuildLog(tmp_path / "b.log", ["hunter2"])
     program = "print('hello', 'error: no hunter2', 'bye', sep='\\n'); exit(2)"
     with pytest.raises(BuildFailed) as caught:

@@ -34,7 +34,7 @@ def log(tmp_path: Path) -> BuildLog:
     return log
 
 
-def test_a_folder_appears_whole_or_not_at_all(tmp_path: Path) -> None:
+def test_folder_is_created_atomically(tmp_path: Path) -> None:
     with staging_folder(tmp_path / "good") as work:
         (work / "file").write_text("x")
         assert not (tmp_path / "good").exists()
@@ -44,9 +44,7 @@ def test_a_folder_appears_whole_or_not_at_all(tmp_path: Path) -> None:
     assert [path.name for path in tmp_path.iterdir()] == ["good"]
 
 
-def test_what_the_disk_did_not_take_is_not_there(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_failed_disk_write_leaves_no_build(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     full = tmp_path / "bin" / "sync"
     full.parent.mkdir()
     full.write_text("#!/bin/sh\nexit 1\n")
@@ -60,7 +58,7 @@ def test_what_the_disk_did_not_take_is_not_there(
     assert [path.name for path in tmp_path.iterdir()] == ["bin"]
 
 
-def test_one_builds_and_the_others_wait(tmp_path: Path) -> None:
+def test_one_builder_builds_and_the_others_wait(tmp_path: Path) -> None:
     target = tmp_path / "x"
     with build_lock(target, clock=CLOCK):
         assert is_locked(target)
@@ -73,7 +71,7 @@ def test_one_builds_and_the_others_wait(tmp_path: Path) -> None:
     assert not is_locked(tmp_path / "never")
 
 
-def test_the_lock_of_a_killed_builder_is_free_and_its_work_is_swept(tmp_path: Path) -> None:
+def test_lock_of_a_killed_builder_is_released_and_its_files_are_removed(tmp_path: Path) -> None:
     target = tmp_path / "x"
     code = (
         "import os, sys, signal\nfrom pathlib import Path\n"
@@ -88,7 +86,7 @@ def test_the_lock_of_a_killed_builder_is_free_and_its_work_is_swept(tmp_path: Pa
         assert list(unfinished_builds(tmp_path)) == []
 
 
-def test_what_a_program_says_is_logged_and_the_end_is_told(log: BuildLog) -> None:
+def test_program_output_is_logged_and_its_tail_is_reported(log: BuildLog) -> None:
     script = "for i in 1 2 3 4 5 6 7 8 9 10; do echo line $i hunter2; done; exit 3"
     with pytest.raises(BuildFailed) as caught:
         run(["sh", "-c", script], "the script", log=log, timeout=PATIENCE)
@@ -106,7 +104,7 @@ def test_a_program_that_hangs_is_ended_with_its_children(log: BuildLog) -> None:
         run(["sh", "-c", "sleep 300 & sleep 300"], "the script", log=log, timeout=0.2)
 
 
-def test_a_program_that_is_not_there_is_said(log: BuildLog) -> None:
+def test_missing_program_is_reported(log: BuildLog) -> None:
     with pytest.raises(BuildFailed, match="tool cannot be run: it is not installed on this host"):
         run(["/nowhere/tool"], "the tool", log=log, timeout=1)
 
@@ -121,13 +119,13 @@ def test_tools_see_no_credentials(monkeypatch: pytest.MonkeyPatch, log: BuildLog
     assert "secret" not in run(["env"], "env", log=log, timeout=PATIENCE)
 
 
-def test_a_long_log_begins_anew(log: BuildLog) -> None:
+def test_long_log_is_restarted(log: BuildLog) -> None:
     log.write("x" * (1 << 20))
     log.begin("again", CLOCK)
     assert log.path.stat().st_size < 200
 
 
-def test_a_program_that_never_stops_talking_is_ended(
+def test_program_with_endless_output_is_terminated(
     log: BuildLog, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("agentd.provisioning.builds.MAX_OUTPUT", 1 << 20)
@@ -135,7 +133,7 @@ def test_a_program_that_never_stops_talking_is_ended(
         run(["yes", "x" * 1000], "it", log=log, timeout=PATIENCE)
 
 
-def test_a_failure_repeats_only_so_much_of_a_line_without_an_end(log: BuildLog) -> None:
+def test_failure_truncates_an_endless_line(log: BuildLog) -> None:
     command = [sys.executable, "-c", "print('x' * 10**6 + 'hunter2'); exit(1)"]
     with pytest.raises(BuildFailed) as caught:
         run(command, "it", log=log, timeout=PATIENCE)

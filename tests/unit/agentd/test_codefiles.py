@@ -37,7 +37,7 @@ def test_an_edit_within_one_tick_is_found_and_named(tmp_path: Path) -> None:
     assert after.digest != before.digest
 
 
-def test_touched_files_and_those_that_code_writes_are_no_edit(tmp_path: Path) -> None:
+def test_touched_and_generated_files_do_not_count_as_edits(tmp_path: Path) -> None:
     write(tmp_path, tax_dot_py="a = 1")
     before = read(tmp_path)
     os.utime(tmp_path / "tax.py", (1, 1))
@@ -47,7 +47,7 @@ def test_touched_files_and_those_that_code_writes_are_no_edit(tmp_path: Path) ->
     assert read(tmp_path) == before
 
 
-def test_a_folder_of_data_costs_one_look(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_large_data_folder_is_skipped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(codefiles, "MAX_ENTRIES", 10)
     write(tmp_path, tax_dot_py="a = 1", **{f"data__{n}_dot_py": "x" for n in range(11)})
     assert list(read(tmp_path).files) == [str(tmp_path / "tax.py")]

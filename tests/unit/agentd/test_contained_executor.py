@@ -23,8 +23,8 @@ from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.container import Container
 from flowctl.model.networks.flow import Source, SourceKind
 from flowctl.model.states import WorkerStatus
+from tests.agent_transcript import SITE, Playbook, assigned
 from tests.inbox import PATIENCE, until
-from tests.playbook import SITE, Playbook, assigned
 
 CONTAINER = Container(image="python:3")
 FAKE_ENGINE = """

@@ -20,15 +20,15 @@ from agentd.supervisor.event_sources import Builders, QueueItem
 from flowctl.errors import BuildFailed
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Source, SourceKind
-from tests import crews
+from tests import executor_harness
+from tests.agent_transcript import Playbook, assigned
 from tests.inbox import PATIENCE
-from tests.playbook import Playbook, assigned
 
 PARSE = "parse.deploy1"
 KEY = Key("shop", PARSE)
 
 
-def test_a_corrected_build_does_not_wait_for_the_next_try() -> None:
+def test_corrected_build_does_not_wait_for_the_next_retry() -> None:
     play = Playbook()
     play.lists(assigned())
     for _ in range(12):
@@ -80,7 +80,7 @@ def test_a_failed_build_of_a_removed_deployment_is_forgotten() -> None:
 
 
 def test_executors_with_a_new_setup_start_at_once_after_failures(tmp_path: Path) -> None:
-    class Stand(crews.Stand):
+    class Stand(executor_harness.Stand):
         code = "import there_is_no_such_module"
 
     stand = Stand(tmp_path)

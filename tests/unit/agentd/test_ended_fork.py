@@ -16,7 +16,7 @@ from agentd.supervisor import worker_processes
 from agentd.supervisor.preloaded_process import SpareWorker
 from agentd.supervisor.worker_processes import WorkerProcesses
 from flowctl.config.settings import load
-from tests.playbook import assigned
+from tests.agent_transcript import assigned
 
 KEY, NAME = Key("shop", "parse.deploy1"), "h1.shop.parse.worker.1"
 

@@ -83,7 +83,7 @@ def ask(environment: BuiltEnvironment, code: str) -> str:
     return done.stdout.strip()
 
 
-def test_without_requirements_the_base_interpreter_serves_and_sees_nothing_of_ours(
+def test_without_requirements_the_base_interpreter_is_used_in_isolation(
     settings: Settings,
 ) -> None:
     built = build(assignment(), settings=settings)
@@ -161,7 +161,7 @@ def test_processors_of_one_source_are_built_at_the_same_time(settings: Settings)
     assert set(found) == {build(assignment(), settings=settings).key}
 
 
-def test_a_failed_install_leaves_nothing_and_tells_the_last_lines(
+def test_failed_install_leaves_nothing_and_reports_the_last_lines(
     settings: Settings, tmp_path: Path
 ) -> None:
     wanted = assignment(f"nothing @ file://{tmp_path}/nothing-1.0-py3-none-any.whl")
@@ -174,7 +174,9 @@ def test_a_failed_install_leaves_nothing_and_tells_the_last_lines(
     assert [p for p in (settings.paths.cache / "venvs").iterdir() if p.is_dir()] == []
 
 
-def test_the_key_follows_what_matters(settings: Settings, package: str, tmp_path: Path) -> None:
+def test_cache_key_depends_only_on_relevant_inputs(
+    settings: Settings, package: str, tmp_path: Path
+) -> None:
     path = Source(kind=SourceKind.PATH, path=str(tmp_path), module="m")
     plain, other, wanted = (
         build(assignment(), settings=settings),
@@ -235,7 +237,7 @@ def test_a_relative_requirement_starts_in_the_checkout(
         build(assignment("./other", source=source), settings=settings)
 
 
-def test_a_source_that_is_not_there_is_a_failed_build(settings: Settings) -> None:
+def test_missing_source_fails_the_build(settings: Settings) -> None:
     gone = Source(kind=SourceKind.PATH, path="/nowhere/at/all", module="m")
     with pytest.raises(BuildFailed, match="this host has no folder"):
         build(assignment(source=gone), settings=settings)
@@ -263,7 +265,7 @@ class Later:
         return SystemClock().monotonic()
 
 
-def test_pruning_keeps_what_is_used_and_what_is_young(settings: Settings, package: str) -> None:
+def test_pruning_keeps_used_and_recent_entries(settings: Settings, package: str) -> None:
     built = build(assignment(package), settings=settings)
     half = settings.paths.cache / "venvs" / f"{24 * 'a'}.tmp-1"
     half.mkdir()
@@ -293,7 +295,7 @@ def repository(tmp_path: Path) -> Source:
     return Source(kind=SourceKind.GIT, url=f"file://{repository}", module="job")
 
 
-def test_a_pruned_repository_comes_back(settings: Settings, repository: Source) -> None:
+def test_pruned_repository_is_fetched_again(settings: Settings, repository: Source) -> None:
     built = build(assignment(source=repository), settings=settings)
     assert (Path(built.paths[0]) / "job.py").exists()
     assert len(prune(set(), settings=settings, clock=Later(timedelta(days=8)))) == 2
@@ -318,7 +320,7 @@ def test_an_old_checkout_is_not_pruned_while_packages_are_installed_for_it(
     assert (Path(built.paths[0]) / "job.py").exists()
 
 
-def test_uv_is_found_beside_us_or_on_the_path(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_uv_is_found_beside_flowctl_or_on_the_path(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(environments.importlib.util, "find_spec", lambda name: None)
     monkeypatch.setattr(shutil, "which", lambda name: "/opt/uv")
     assert environments._find_uv() == "/opt/uv"

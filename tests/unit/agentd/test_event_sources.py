@@ -24,8 +24,8 @@ from agentd.system import linux
 from agentd.worker.call.status_file import notify_agent
 from flowctl.errors import BuildFailed
 from flowctl.model.cluster.placement import Assignment
+from tests.agent_transcript import assigned
 from tests.inbox import PATIENCE
-from tests.playbook import assigned
 
 KEY = Key("shop", "parse.deploy1")
 ORDER = BuildEnvironment(KEY, Version(1, 0), assigned())
@@ -46,11 +46,11 @@ def _order(build: object) -> object:
     return answer
 
 
-def test_a_build_answers_with_its_site() -> None:
+def test_build_returns_its_site() -> None:
     assert _order(lambda _: SITE) == Built(KEY, Version(1, 0), SITE)
 
 
-def test_a_build_that_fails_answers_with_reason_and_remedy_and_log() -> None:
+def test_failed_build_returns_reason_remedy_and_log() -> None:
     def build(_: Assignment) -> BuiltEnvironment:
         raise BuildFailed("pip ended with code 1", log="/logs/b.log", remedy="see the index")
 
@@ -59,7 +59,7 @@ def test_a_build_that_fails_answers_with_reason_and_remedy_and_log() -> None:
 
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnhandledThreadExceptionWarning")
-def test_a_build_that_breaks_in_a_new_way_answers_too() -> None:
+def test_unexpected_build_error_is_also_returned() -> None:
     def build(_: Assignment) -> BuiltEnvironment:
         raise ZeroDivisionError
 
@@ -68,7 +68,7 @@ def test_a_build_that_breaks_in_a_new_way_answers_too() -> None:
     assert "unexpected error" in answer.reason
 
 
-def test_only_a_few_are_built_at_once() -> None:
+def test_concurrent_builds_are_limited() -> None:
     told: SimpleQueue[QueueItem] = SimpleQueue()
     entered, go = threading.Semaphore(0), threading.Event()
     running: list[int] = []
@@ -114,7 +114,7 @@ def test_old_environments_are_removed_or_stay(
     assert ("not yours" if broken else "removed 1") in caplog.text
 
 
-def test_ends_and_signals_arrive_in_one_queue(tmp_path: Path) -> None:
+def test_exits_and_signals_arrive_in_one_queue(tmp_path: Path) -> None:
     told: SimpleQueue[QueueItem] = SimpleQueue()
     watcher = Watcher(told)
     before = signal.getsignal(signal.SIGUSR1)
@@ -139,7 +139,7 @@ def test_ends_and_signals_arrive_in_one_queue(tmp_path: Path) -> None:
         signal.signal(signal.SIGUSR1, before)
 
 
-def test_a_worker_rings_and_nobody_has_to_be_there(tmp_path: Path) -> None:
+def test_worker_wakeup_works_with_or_without_a_listener(tmp_path: Path) -> None:
     status, told = tmp_path / "agentd-a1" / "w.status", SimpleQueue[QueueItem]()
     notify_agent(str(status))
     for _ in range(2):  # the pipe of an earlier life is used again

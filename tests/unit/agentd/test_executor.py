@@ -30,7 +30,7 @@ pytestmark = pytest.mark.process
 
 
 @pytest.mark.parametrize("file", sorted(PROGRAM.parent.glob("*.py")), ids=lambda file: file.name)
-def test_the_program_needs_an_old_python_and_nothing_else(file: Path) -> None:
+def test_executor_needs_only_a_bare_old_python(file: Path) -> None:
     tree = ast.parse(file.read_text(), feature_version=(3, 8))
     imported: set[str] = set()
     for node in ast.walk(tree):
@@ -67,7 +67,7 @@ def test_a_worker_that_outlived_an_upgrade_still_starts_executors(tmp_path: Path
 # Inputs
 
 
-def test_a_function_is_told_about_and_called_with_one_value(load: Any) -> None:
+def test_function_is_described_and_called_with_one_value(load: Any) -> None:
     bench = load("def double(x):\n    return 2 * x\n", "double")
     assert bench.ready["pid"] == bench.launched.process.pid
     assert bench.ready["tasks"] == [
@@ -147,7 +147,7 @@ def test_other_content_types_arrive_as_text_and_bytes(load: Any) -> None:
     ]
 
 
-def test_values_that_a_join_laid_together_are_read_each_by_its_type(load: Any) -> None:
+def test_joined_values_are_each_decoded_by_their_type(load: Any) -> None:
     bench = load(
         "def f(a, b): return [a, list(b)]\ndef g(*all): return list(map(repr, all))\n", "f", "g"
     )
@@ -160,7 +160,7 @@ def test_values_that_a_join_laid_together_are_read_each_by_its_type(load: Any) -
     assert bench.result("g", [1, None], args=True) == ["1", "None"]
 
 
-def test_an_input_is_tested_and_passed_on_to_the_letter(load: Any) -> None:
+def test_input_is_tested_and_forwarded_verbatim(load: Any) -> None:
     code = """
 async def big(x): return x["n"] > 9
 def spoil(x):
@@ -247,7 +247,7 @@ def breaks(n):
 
 
 @pytest.mark.parametrize("name", ["email", "itertools"])
-def test_code_takes_the_place_of_no_module_that_others_import(load: Any, name: str) -> None:
+def test_user_code_does_not_shadow_imported_modules(load: Any, name: str) -> None:
     code = f"import urllib.request, {name}\ndef f(x): return {name}.__name__"
     assert load(code, "f", module=name).result("f") == name
 
@@ -285,7 +285,7 @@ def closes(x):
 # What is offered
 
 
-def test_half_a_surrogate_is_emitted_as_json(load: Any) -> None:
+def test_lone_surrogate_is_emitted_as_json(load: Any) -> None:
     bench = load("def f(x, emit): emit('data', x + chr(0xd83d))\n", "f")
     assert json.loads(bench.call("f", "tea")[0].body) == "tea?"
 
@@ -306,12 +306,12 @@ def do_something(*args, plugs={}, output={}, **kwargs):
     assert arguments == {"args": True, "kwargs": True}, "a join waits for none of them"
 
 
-def test_a_function_that_takes_any_name_gets_none_that_it_does_not_write(load: Any) -> None:
+def test_function_with_kwargs_gets_only_explicitly_declared_injections(load: Any) -> None:
     bench = load("def fetch(url, **options): return [url, options]\n", "fetch")
     assert json.loads(bench.call("fetch", "/x")[-1].body) == ["/x", {}]
 
 
-def test_a_plug_or_route_that_is_not_there_is_an_error(load: Any) -> None:
+def test_unknown_plug_or_route_is_an_error(load: Any) -> None:
     code = """
 def plug(x, plugs):
     plugs[x] = 1
@@ -342,7 +342,7 @@ def many(x):
     assert yields(bench.call("many", 1, plugs=("a", "b"))) == [("a", 1), ("b", 1)]
 
 
-def test_the_context_may_be_read_and_not_written(load: Any) -> None:
+def test_context_is_read_only(load: Any) -> None:
     code = """
 def read(context, x): return [context.call_id, context.socket, context.attempt, x]
 def write(x, *, context): context.attempt = 2
@@ -356,7 +356,9 @@ def write(x, *, context): context.attempt = 2
 # Loading
 
 
-def test_modules_come_from_the_paths_and_not_from_ours(benches: Any, tmp_path: Path) -> None:
+def test_modules_are_imported_from_the_given_paths_not_from_flowctl(
+    benches: Any, tmp_path: Path
+) -> None:
     package = tmp_path / "src" / "shop"
     package.mkdir(parents=True)
     (package / "__init__.py").write_text("")
@@ -394,7 +396,7 @@ def test_modules_come_from_the_paths_and_not_from_ours(benches: Any, tmp_path: P
         ("parse_row = 5\n", "task", '"parse_row" is not a function of module'),
     ],
 )
-def test_what_cannot_be_loaded_says_why_and_ends(
+def test_load_failure_reports_the_reason_and_exits(
     benches: Any, code: str, kind: str, said: str
 ) -> None:
     bench = benches(code="print('loading')\n" + code, tasks=["parse_row"])
@@ -435,7 +437,7 @@ def test_a_task_that_was_added_later_is_found(load: Any) -> None:
 # Failures
 
 
-def test_a_failure_tells_the_users_part_of_the_traceback(load: Any) -> None:
+def test_failure_reports_the_user_part_of_the_traceback(load: Any) -> None:
     code = """
 def f(x):
     try:
@@ -468,7 +470,7 @@ def deep(x):
         ("raise ValueError('x' * 10**6)", "ValueError"),
     ],
 )
-def test_whatever_is_raised_ends_one_call_only(load: Any, line: str, kind: str) -> None:
+def test_any_exception_ends_only_one_call(load: Any, line: str, kind: str) -> None:
     code = f"""
 class Odd(Exception):
     def __str__(self): raise RuntimeError("no text")
@@ -528,7 +530,7 @@ def f(x):
     assert json.loads(frames[-1].body) is False
 
 
-def test_a_line_leaves_at_once_and_does_not_wait_for_the_end(load: Any) -> None:
+def test_output_line_is_sent_before_the_call_ends(load: Any) -> None:
     code = "import threading\ndef f(x):\n    print('now')\n    threading.Event().wait()\n"
     bench = load(code, "f")
     bench.send(Kind.CALL, b"1", id="c1", task="f", content_type="application/json")
@@ -572,7 +574,7 @@ def f(x):
         assert set(printed(frames)) == {"x", "\n"}
 
 
-def test_what_libraries_write_goes_to_the_pipes(load: Any) -> None:
+def test_library_output_goes_to_the_pipes(load: Any) -> None:
     code = """
 import os, subprocess
 def f(x):
@@ -589,7 +591,7 @@ def f(x):
 # Processes
 
 
-def test_children_have_no_hold_on_the_socket(load: Any) -> None:
+def test_children_do_not_inherit_the_socket(load: Any) -> None:
     code = """
 import logging, multiprocessing, os, subprocess, threading
 logging.basicConfig()
@@ -652,7 +654,7 @@ def test_the_environment_is_clean(benches: Any, monkeypatch: pytest.MonkeyPatch)
     assert "PATH" in seen
 
 
-def test_a_signal_to_the_whole_service_cuts_no_call_off(load: Any) -> None:
+def test_signal_to_the_whole_service_interrupts_no_call(load: Any) -> None:
     code = """
 import multiprocessing, subprocess, time
 def f(x):
@@ -687,7 +689,7 @@ def test_programs_of_the_environment_can_be_run_by_name(tmp_path: Path) -> None:
     bench.close()
 
 
-def test_stop_ends_it_and_so_does_the_end_of_the_worker(load: Any) -> None:
+def test_executor_exits_on_stop_and_on_worker_exit(load: Any) -> None:
     code = "import threading\nthreading.Thread(target=threading.Event().wait).start()\ndef f(x): return x\n"
     stopped = load("def f(x): return x\n", "f")
     stopped.send(Kind.STOP)
@@ -697,7 +699,7 @@ def test_stop_ends_it_and_so_does_the_end_of_the_worker(load: Any) -> None:
     assert left.launched.process.wait(PATIENCE) == 0, "a thread of the user does not keep it"
 
 
-def test_it_ends_with_its_parent_even_while_user_code_runs(tmp_path: Path) -> None:
+def test_executor_exits_with_its_parent_even_while_user_code_runs(tmp_path: Path) -> None:
     script = tmp_path / "worker.py"
     script.write_text(
         "import sys, os, signal\n"
@@ -733,7 +735,7 @@ def test_calls_may_be_queued_and_are_answered_in_order(load: Any) -> None:
     assert [answer.head["id"] for answer in answers] == [f"c{n}" for n in range(500)]
 
 
-def test_code_with_our_decorators_runs_where_flowctl_is_not(load: Any) -> None:
+def test_decorated_code_runs_without_flowctl_installed(load: Any) -> None:
     bench = load(
         """
 from flowctl.authoring import network, plug, processor, socket

@@ -27,7 +27,7 @@ SHOW += "r = m(Path('/')); print(repr(r.container_engine), repr(r.forbidden_engi
         ("docker", "", True, "'docker' ''"),
     ],
 )
-def test_the_engine_of_an_agent(
+def test_agent_reports_its_container_engine(
     tmp_path: Path, program: str, variable: str, is_restricted: bool, shown: str
 ) -> None:
     setpriv = shutil.which("setpriv")

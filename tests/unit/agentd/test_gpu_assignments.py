@@ -35,7 +35,7 @@ def ids(found: AssignedGpus | None) -> list[str] | None:
     return None if found is None else [gpu.id for gpu in found.gpus]
 
 
-def test_each_executor_gets_others_until_they_are_released(tmp_path: Path) -> None:
+def test_executors_get_distinct_gpus_until_released(tmp_path: Path) -> None:
     folder = agent(tmp_path)
     assert offered(folder).gpus == GPUS
     first, second = assign(folder, 3, "w1"), assign(folder, 1, "w2")
@@ -92,7 +92,7 @@ def test_a_gpu_is_the_same_whether_it_was_given_by_index_or_found(tmp_path: Path
     assert ids(assign(found, 1, "w1")) == ["GPU-1"]
 
 
-def test_an_agent_releases_what_killed_workers_of_a_renamed_one_left(tmp_path: Path) -> None:
+def test_renamed_agent_releases_gpus_of_killed_workers(tmp_path: Path) -> None:
     old, new = agent(tmp_path, "old"), agent(tmp_path, "new")
     living = subprocess.Popen(
         ["sleep", "1000"], env={"PATH": os.environ["PATH"], "FLOWCTL_EXECUTOR": "w1-x"}
@@ -107,7 +107,7 @@ def test_an_agent_releases_what_killed_workers_of_a_renamed_one_left(tmp_path: P
         living.wait()
 
 
-def test_executors_that_start_at_once_never_share_one(tmp_path: Path) -> None:
+def test_concurrently_starting_executors_never_share_a_gpu(tmp_path: Path) -> None:
     folder = agent(tmp_path)
     with ThreadPoolExecutor(8) as threads:
         found = list(threads.map(lambda number: assign(folder, 1, f"w{number}"), range(40)))

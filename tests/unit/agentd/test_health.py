@@ -67,7 +67,7 @@ def test_health_in_json(address: str) -> None:
     }
 
 
-def test_figures_in_the_words_of_prometheus(address: str) -> None:
+def test_metrics_in_prometheus_format(address: str) -> None:
     text = _get(f"{address}/metrics")
     assert 'flowctl_agent_workers{status="running"} 1.0' in text
     assert "flowctl_agent_worker_restarts 3.0" in text
@@ -75,13 +75,13 @@ def test_figures_in_the_words_of_prometheus(address: str) -> None:
     assert "flowctl_agent_tick_age_seconds 1.0" in text
 
 
-def test_elsewhere_is_nothing(address: str) -> None:
+def test_unknown_path_is_not_found(address: str) -> None:
     with pytest.raises(urllib.error.HTTPError) as caught:
         _get(f"{address}/etc/passwd")
     assert caught.value.code == HTTPStatus.NOT_FOUND
     caught.value.close()
 
 
-def test_a_port_that_is_taken_is_told(address: str) -> None:
+def test_port_in_use_is_reported(address: str) -> None:
     with pytest.raises(Misconfigured, match="cannot listen on"):
         serve(Shown(), "127.0.0.1", int(address.rpartition(":")[2]), Frozen())

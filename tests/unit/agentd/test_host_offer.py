@@ -20,7 +20,7 @@ from tests.inbox import until
 GIB = 2**30
 
 
-def test_in_a_container_memory_is_what_the_container_has(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_memory_in_a_container_is_the_container_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     total = psutil.virtual_memory().total
     limits = {None: total, total // 2: total // 2, 2 * total: total}
     for limit, usable in limits.items():
@@ -42,7 +42,7 @@ def test_gpus_are_detected_and_remembered(tmp_path: Path, monkeypatch: pytest.Mo
     assert HostOffer(folder, memory=0, gpus=None).current() == Offer()
 
 
-def test_what_the_agent_was_told_counts(tmp_path: Path) -> None:
+def test_configured_resources_override_detection(tmp_path: Path) -> None:
     folder = tmp_path / "agentd-a1"
     folder.mkdir()
     told = HostOffer(folder, memory=GIB, gpus=parse_gpus("2,GPU-a"))

@@ -10,8 +10,8 @@ from agentd.machine.idle_deployments import WAKING, served, spare_interpreter
 from agentd.machine.inputs import IdleRecovered, Key, MessageArrived
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import Desired, WorkerStatus
+from tests.agent_transcript import SITE, Playbook, assigned
 from tests.flows import plug, socket
-from tests.playbook import SITE, Playbook, assigned
 
 PARSE = "parse.deploy1"
 KEY = Key("shop", PARSE)
@@ -62,7 +62,7 @@ def test_a_start_for_a_message_is_reported_only_if_it_takes_long() -> None:
     assert play.seen[-1].beat.status is WorkerStatus.STARTING
 
 
-def test_a_spare_worker_is_wanted_while_a_message_would_start_one() -> None:
+def test_spare_worker_is_kept_while_a_message_could_start_one() -> None:
     def wanted_for(assignment: Assignment) -> list[str | None]:
         play = Playbook()
         idle(play, assignment)
@@ -179,7 +179,7 @@ def test_an_agent_that_stops_its_workers_ends_with_idle_deployments() -> None:
     assert f"record {PARSE} in use" not in words, "the next agent starts no worker for it"
 
 
-def test_time_costs_nothing_for_an_idle_deployment(monkeypatch) -> None:
+def test_passing_time_causes_no_work_for_an_idle_deployment(monkeypatch) -> None:
     play = Playbook()
     idle(play, rarely_called())
     decided: list[object] = []

@@ -9,7 +9,7 @@ from agentd.system.instance_lock import claim
 from flowctl.errors import Conflict
 
 
-def test_only_one_has_it_and_the_other_hears_who(tmp_path: Path) -> None:
+def test_lock_is_exclusive_and_names_its_holder(tmp_path: Path) -> None:
     path = tmp_path / "run" / "agentd-h1.lock"
     number = claim(path, "h1")
     with pytest.raises(
@@ -21,7 +21,7 @@ def test_only_one_has_it_and_the_other_hears_who(tmp_path: Path) -> None:
     os.close(claim(path, "h1"))
 
 
-def test_it_is_not_inherited(tmp_path: Path) -> None:
+def test_lock_is_not_inherited(tmp_path: Path) -> None:
     number = claim(tmp_path / "lock", "h1")
     assert not os.get_inheritable(number)
     os.close(number)

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from agentd.machine.inputs import Key, Tick, Version
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
-from tests.playbook import Playbook, assigned
+from tests.agent_transcript import Playbook, assigned
 
 PARSE = "parse.deploy1"
 WORKER = "h1.shop.parse.worker.1"
@@ -25,7 +25,7 @@ def test_a_deployment_comes_up() -> None:
     assert play.machine.sentence == "1 worker running, concurrency 2"
 
 
-def test_an_executor_that_crashed_is_no_change_of_the_deployment() -> None:
+def test_executor_crash_does_not_change_the_deployment() -> None:
     play = Playbook()
     play.runs(assigned())
     assert play.writes(PARSE, WorkerStatus.RUNNING, executors=1) == []
@@ -43,7 +43,7 @@ def test_two_deployments_of_a_processor_have_a_worker_each() -> None:
     assert play.machine.sentence == "2 workers running, concurrency 5"
 
 
-def test_more_cpus_restart_nothing() -> None:
+def test_scaling_up_restarts_nothing() -> None:
     play = Playbook()
     play.runs(assigned(cpus=2))
     assert play.lists(assigned(cpus=4)) == [f"report {PARSE} updating"]
@@ -81,7 +81,7 @@ def test_a_change_during_a_build_is_built_after_it() -> None:
     assert play.builds(PARSE) == [f"start {WORKER} v2.0", f"report {PARSE} starting"]
 
 
-def test_a_failed_build_of_what_nobody_wants_any_more_says_nothing() -> None:
+def test_failed_build_of_a_removed_deployment_is_not_reported() -> None:
     play = Playbook()
     play.lists(assigned())
     play.lists(assigned(generation=2))
@@ -107,7 +107,7 @@ def test_a_failed_build_leaves_the_old_worker_alone() -> None:
     assert play.builds(PARSE) == [f"drain {PARSE}", f"report {PARSE} updating"]
 
 
-def test_a_failed_build_is_tried_again_with_growing_pauses() -> None:
+def test_failed_build_is_retried_with_backoff() -> None:
     play = Playbook()
     play.lists(assigned())
     assert play.breaks(PARSE) == [f"report {PARSE} error"]
@@ -132,7 +132,7 @@ def test_a_new_generation_is_tried_at_once_after_failures() -> None:
     assert play.lists(assigned(generation=2))[0] == f"build {PARSE} v2.0"
 
 
-def test_a_killed_worker_comes_back_with_what_was_built() -> None:
+def test_killed_worker_restarts_with_the_existing_build() -> None:
     play = Playbook(jitter=0.0)
     play.runs(assigned())
     assert play.exits(PARSE, -9) == [f"start {WORKER} v1.0", f"report {PARSE} starting"]
@@ -143,7 +143,7 @@ def test_a_killed_worker_comes_back_with_what_was_built() -> None:
     assert play.seen[-1].beat.restarts == 1
 
 
-def test_a_worker_that_a_person_kills_is_replaced_at_once_and_is_no_crash_loop() -> None:
+def test_manually_killed_worker_is_replaced_at_once_without_a_crash_loop() -> None:
     play = Playbook()
     play.runs(assigned())
     for times in range(1, 8):
@@ -197,7 +197,7 @@ def test_a_change_ends_a_crash_loop() -> None:
     assert play.lists(assigned(restarts=1)) == [f"build {PARSE} v1.1", f"report {PARSE} building"]
 
 
-def test_ten_minutes_well_are_forgiven() -> None:
+def test_ten_healthy_minutes_reset_the_crash_count() -> None:
     play = Playbook()
     play.lists(assigned())
     play.builds(PARSE)
@@ -221,7 +221,7 @@ def test_an_import_error_is_shown_and_the_worker_left_alone() -> None:
     assert play.machine.sentence == "failed: 1 deployment"
 
 
-def test_a_hung_worker_is_killed_and_comes_back() -> None:
+def test_hung_worker_is_killed_and_restarted() -> None:
     play = Playbook(jitter=0.0)
     play.runs(assigned())
     assert play.waits(19) == []
@@ -231,14 +231,14 @@ def test_a_hung_worker_is_killed_and_comes_back() -> None:
     assert play.reasons[PARSE] == "worker did not update its status for 20 s"
 
 
-def test_a_pause_of_the_agent_is_not_a_silence_of_the_worker() -> None:
+def test_agent_pause_does_not_count_as_missed_worker_heartbeats() -> None:
     play = Playbook()
     play.runs(assigned())
     assert play.ticks(3600) == []
     assert play.lives(5) == []
 
 
-def test_a_full_disk_is_not_a_silence_of_the_workers() -> None:
+def test_full_disk_does_not_count_as_missed_worker_heartbeats() -> None:
     play = Playbook()
     play.runs(assigned())
     for _ in range(600):
@@ -248,7 +248,7 @@ def test_a_full_disk_is_not_a_silence_of_the_workers() -> None:
     assert play.waits(1) == [f"kill {PARSE}"]
 
 
-def test_a_worker_has_a_minute_for_its_first_sign() -> None:
+def test_worker_has_a_minute_for_its_first_heartbeat() -> None:
     play = Playbook()
     play.lists(assigned())
     play.builds(PARSE)
@@ -257,7 +257,7 @@ def test_a_worker_has_a_minute_for_its_first_sign() -> None:
     assert play.waits(2) == [f"kill {PARSE}"]
 
 
-def test_a_status_file_of_another_process_is_no_sign_of_life() -> None:
+def test_status_file_of_another_process_is_not_a_heartbeat() -> None:
     play = Playbook()
     play.runs(assigned())
     assert play.exits(PARSE) != []
@@ -295,7 +295,7 @@ def test_a_draining_worker_is_killed_only_if_it_hangs() -> None:
     assert play.machine.restarts == 0
 
 
-def test_removed_drains_then_finishes() -> None:
+def test_removed_deployment_drains_then_finishes() -> None:
     play = Playbook()
     play.runs(assigned())
     removed = assigned(requested=Desired.REMOVED)
@@ -306,7 +306,7 @@ def test_removed_drains_then_finishes() -> None:
     assert play.machine.deployments == {}
 
 
-def test_what_is_no_longer_listed_ends() -> None:
+def test_unlisted_deployment_is_stopped() -> None:
     play = Playbook()
     play.runs(assigned())
     assert play.lists() == [f"drain {PARSE}"]
@@ -315,7 +315,7 @@ def test_what_is_no_longer_listed_ends() -> None:
     assert play.machine.sentence == "no deployments"
 
 
-def test_what_comes_back_while_it_drains_is_started_again() -> None:
+def test_deployment_relisted_while_draining_is_restarted() -> None:
     play = Playbook()
     play.runs(assigned())
     play.lists()
@@ -332,7 +332,7 @@ def test_a_start_that_fails_builds_again_after_a_pause() -> None:
     assert play.builds(PARSE)[0] == f"start {WORKER} v1.0"
 
 
-def test_without_the_database_everything_goes_on() -> None:
+def test_agent_continues_without_the_database() -> None:
     play = Playbook(jitter=0.0)
     play.runs(assigned())
     play.loses_state()
@@ -355,7 +355,7 @@ def test_a_report_that_the_database_lost_is_repeated() -> None:
     assert play.lists(assigned()) == [f"report {PARSE} running"]
 
 
-def test_an_adopted_worker_goes_on_untouched() -> None:
+def test_adopted_worker_keeps_running() -> None:
     play = Playbook()
     assert play.adopts(PARSE) == []
     assert play.waits(10) == []
@@ -373,13 +373,13 @@ def test_an_adopted_worker_of_an_old_version_is_replaced() -> None:
     assert play.builds(PARSE)[0] == f"drain {PARSE}"
 
 
-def test_an_adopted_worker_that_nobody_wants_ends() -> None:
+def test_unassigned_adopted_worker_is_stopped() -> None:
     play = Playbook()
     play.adopts(PARSE)
     assert play.lists() == [f"drain {PARSE}"]
 
 
-def test_a_worker_that_perished_is_started_or_forgotten() -> None:
+def test_dead_worker_is_restarted_or_forgotten() -> None:
     play = Playbook()
     play.misses(PARSE)
     assert play.lists(assigned())[0] == f"build {PARSE} v1.0"
@@ -424,7 +424,7 @@ def test_a_second_signal_interrupts_calls_and_then_kills() -> None:
     assert play.exits(PARSE, -9)[-1] == "leave, all stopped"
 
 
-def test_an_agent_that_is_asked_to_stop_ends_everything() -> None:
+def test_stop_request_stops_all_workers() -> None:
     for wish in (Desired.STOPPED, Desired.REMOVED):
         play = Playbook()
         play.runs(assigned())
@@ -432,14 +432,14 @@ def test_an_agent_that_is_asked_to_stop_ends_everything() -> None:
         assert play.exits(PARSE, 0)[-1] == "leave, all stopped"
 
 
-def test_an_agent_that_is_paused_takes_nothing_new_and_keeps_what_it_has() -> None:
+def test_paused_agent_keeps_its_deployments_and_accepts_no_new_ones() -> None:
     play = Playbook()
     play.runs(assigned())
     assert play.lists(assigned(), agent=Desired.PAUSED) == []
     assert play.machine.status is AgentStatus.RUNNING
 
 
-def test_beats_come_at_the_interval_and_news_at_once() -> None:
+def test_heartbeats_are_periodic_and_changes_are_sent_immediately() -> None:
     play = Playbook()
     play.runs(assigned())
     beats, seen = len(play.beats), len(play.seen)

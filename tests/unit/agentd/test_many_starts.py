@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from agentd.machine.machine import Machine
 from flowctl.model.states import Desired, WorkerStatus
-from tests.playbook import Playbook, assigned
+from tests.agent_transcript import Playbook, assigned
 
 
 def built(play: Playbook, count: int) -> list[str]:
@@ -37,7 +37,7 @@ def test_a_worker_that_ends_before_its_report_makes_room() -> None:
     assert starts(play.exits("p0.deploy1", 1)) == ["p2"]
 
 
-def test_what_waits_for_its_start_can_be_stopped() -> None:
+def test_deployment_waiting_to_start_can_be_stopped() -> None:
     play = Playbook()
     built(play, 3)
     play.spawns("p0.deploy1")

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from flowctl.model.states import WorkerStatus
-from tests.playbook import SITE, Playbook, assigned
+from tests.agent_transcript import SITE, Playbook, assigned
 
 PARSE = "parse.deploy1"
 

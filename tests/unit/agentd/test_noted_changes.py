@@ -73,5 +73,5 @@ def test_changes_that_nothing_notes_are_undone_a_moment_later(load: Any) -> None
     assert bench.result("sees") == before
 
 
-def test_the_functions_remain_what_programs_expect(load: Any) -> None:
+def test_wrapped_functions_stay_compatible(load: Any) -> None:
     assert load(CODE, "passes").result("passes") == [True, True]

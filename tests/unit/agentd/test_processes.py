@@ -42,7 +42,7 @@ def sleeper(tmp_path: Path) -> Iterator[int]:
     assert _end(pidfd) == -signal.SIGKILL
 
 
-def test_a_process_is_itself_and_nobody_else(sleeper: int) -> None:
+def test_process_identity_matches_only_that_process(sleeper: int) -> None:
     identity = processes.identify(sleeper)
     assert identity is not None
     assert identity.boot_id == processes.boot_id()
@@ -58,16 +58,16 @@ def test_a_token_is_found_among_the_arguments(sleeper: int) -> None:
     assert processes.has_token(2**22 + 1, "t1") is None
 
 
-def test_it_leads_a_session_of_its_own(sleeper: int) -> None:
+def test_process_leads_a_new_session(sleeper: int) -> None:
     assert os.getsid(sleeper) == sleeper
 
 
-def test_nobody_has_a_pid_that_was_never_given() -> None:
+def test_unused_pid_matches_no_process() -> None:
     assert processes.identify(2**22 + 1) is None
     assert processes.open_pidfd(Identity(processes.boot_id(), 2**22 + 1, 1)) is None
 
 
-def test_a_zombie_is_nobody_until_it_is_reaped(tmp_path: Path) -> None:
+def test_unreaped_zombie_does_not_count_as_alive(tmp_path: Path) -> None:
     pid = _spawn(tmp_path, "/bin/true")
     pidfd = linux.pidfd_open(pid)
     assert select.select([pidfd], [], [], PATIENCE)[0]
@@ -79,17 +79,17 @@ def test_a_zombie_is_nobody_until_it_is_reaped(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("code", "expected"), [("raise SystemExit(3)", 3), ("os.abort()", -6)])
-def test_how_it_ended(tmp_path: Path, code: str, expected: int) -> None:
+def test_exit_status_is_reported(tmp_path: Path, code: str, expected: int) -> None:
     pid = _spawn(tmp_path, sys.executable, "-S", "-c", f"import os; {code}")
     assert _end(linux.pidfd_open(pid)) == expected
 
 
-def test_of_a_process_of_others_only_the_end_is_known(sleeper: int) -> None:
+def test_foreign_process_has_no_exit_status(sleeper: int) -> None:
     pidfd = linux.pidfd_open(os.getppid())
     assert processes.reap(pidfd) is None
 
 
-def test_output_goes_to_the_log_which_nobody_else_reads(tmp_path: Path) -> None:
+def test_output_goes_to_a_private_log(tmp_path: Path) -> None:
     for text in ("one", "two"):
         pid = _spawn(tmp_path, "/bin/sh", "-c", f"echo {text}; echo err >&2")
         assert _end(linux.pidfd_open(pid)) == 0
@@ -98,7 +98,7 @@ def test_output_goes_to_the_log_which_nobody_else_reads(tmp_path: Path) -> None:
     assert log.stat().st_mode & 0o077 == 0
 
 
-def test_what_cannot_be_started_is_told(tmp_path: Path) -> None:
+def test_start_failure_is_reported(tmp_path: Path) -> None:
     with pytest.raises(OSError, match="No such file"):
         _spawn(tmp_path, "/no/such/program")
 
@@ -111,7 +111,7 @@ def test_descriptors_do_not_leak(tmp_path: Path) -> None:
     assert processes.count_descriptors() <= before
 
 
-def test_a_scan_finds_only_those_whose_last_argument_lies_in_the_folder(tmp_path: Path) -> None:
+def test_scan_finds_only_processes_whose_last_argument_is_in_the_folder(tmp_path: Path) -> None:
     folder = tmp_path / "agent"
     path = folder / "w.json"
     pid = _sleep(tmp_path, str(path))

@@ -72,7 +72,7 @@ def run(monkeypatch: pytest.MonkeyPatch) -> Iterator[object]:
 @pytest.mark.skipif(
     not os.access("/proc/self/syscall", os.R_OK), reason="this kernel does not show system calls"
 )
-def test_late_events_are_no_other_output(run: object) -> None:
+def test_late_events_are_not_treated_as_extra_output(run: object) -> None:
     ask = run(ANSWERS)
     answers = [ask(number) for number in range(50)]
     assert [number for number, _ in answers] == list(range(50))

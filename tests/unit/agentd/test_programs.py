@@ -73,7 +73,7 @@ def test_a_program_that_fails_is_restarted(program: Any, value: str, kind: str, 
     assert json.loads(bench.call("any", 1)[-1].body)[2] != pid
 
 
-def test_a_program_that_says_too_much_cannot_shift_the_answers(program: Any) -> None:
+def test_extra_program_output_cannot_shift_the_responses(program: Any) -> None:
     bench = program()
     bench.next()
     assert json.loads(bench.call("any", "two")[-1].body) == 1
@@ -82,7 +82,7 @@ def test_a_program_that_says_too_much_cannot_shift_the_answers(program: Any) -> 
     assert "more than one line" in printed(frames, "stderr")
 
 
-def test_a_program_that_answers_before_it_read_all_gets_the_next_question_whole(
+def test_program_that_responds_early_gets_the_next_request_intact(
     program: Any,
 ) -> None:
     code = """
@@ -107,7 +107,7 @@ def test_a_program_ends_with_its_executor(program: Any) -> None:
     os.close(fd)
 
 
-def test_a_program_that_is_not_there_is_said_at_once(program: Any) -> None:
+def test_missing_program_is_reported_immediately(program: Any) -> None:
     frame = program("/nowhere/at/all").next()
     assert frame.kind is Kind.BROKEN
     assert 'no program "/nowhere/at/all"' in frame.head["message"]
@@ -203,7 +203,7 @@ for line in sys.stdin:
 """
 
 
-def test_with_ids_a_program_may_write_whatever_else_it_likes(program: Any) -> None:
+def test_program_using_ids_may_write_other_output(program: Any) -> None:
     bench = program(sys.executable, "-c", WITH_IDS, env={"FLOWCTL_ANSWERS": "ids"})
     bench.next()
     ended = ask(bench, 50)
@@ -214,14 +214,14 @@ def test_with_ids_a_program_may_write_whatever_else_it_likes(program: Any) -> No
     assert '"msg": "order 8"' in printed(bench.call("any", 8))
 
 
-def test_an_unknown_way_to_answer_is_refused(program: Any) -> None:
+def test_unknown_response_mode_is_rejected(program: Any) -> None:
     frame = program("cat", env={"FLOWCTL_ANSWERS": "id"}).next()
     assert frame.kind is Kind.BROKEN
     assert frame.head["message"] == 'FLOWCTL_ANSWERS is "id"; expected "ids" or "lines"'
 
 
 @pytest.mark.parametrize("text", ["1\\n", "1"])
-def test_a_program_that_writes_without_end_costs_only_its_call(program: Any, text: str) -> None:
+def test_endless_program_output_fails_only_its_call(program: Any, text: str) -> None:
     code = f"""
 import sys
 for line in sys.stdin:

@@ -14,7 +14,7 @@ def test_the_host_is_measured(tmp_path: Path) -> None:
     assert 0.0 <= seen.cpu_percent <= 100.0
 
 
-def test_processes_are_measured_together_and_the_dead_count_nothing() -> None:
+def test_process_usage_is_summed_and_dead_processes_count_zero() -> None:
     meter = resources.Meter()
     meter.measure("w", [os.getpid()])
     sum(range(1_000_000))

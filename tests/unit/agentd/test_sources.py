@@ -87,7 +87,7 @@ def test_branches_tags_and_the_default_are_pinned_to_a_commit(
     assert code.note == ""
 
 
-def test_a_commit_is_had_by_its_full_or_short_name(
+def test_commit_is_resolved_by_full_or_short_hash(
     tmp_path: Path, repository: Repository, log: BuildLog
 ) -> None:
     assert fetch(tmp_path, log, repository.url, repository.first).commit == repository.first
@@ -110,7 +110,7 @@ def test_a_branch_moves_and_the_old_checkout_stays(
     assert before.identity != after.identity
 
 
-def test_what_was_fetched_before_serves_when_the_remote_is_gone(
+def test_cached_checkout_is_used_when_the_remote_is_gone(
     tmp_path: Path, repository: Repository, log: BuildLog
 ) -> None:
     commit = fetch(tmp_path, log, repository.url, "main").commit
@@ -126,9 +126,7 @@ def test_what_was_fetched_before_serves_when_the_remote_is_gone(
         fetch(tmp_path, log, repository.url, "side")
 
 
-def test_a_ref_that_is_not_there_is_named(
-    tmp_path: Path, repository: Repository, log: BuildLog
-) -> None:
+def test_missing_ref_is_reported(tmp_path: Path, repository: Repository, log: BuildLog) -> None:
     with pytest.raises(BuildFailed, match='no branch, tag or commit "nowhere"') as caught:
         fetch(tmp_path, log, repository.url, "nowhere")
     assert caught.value.log == str(log.path)
@@ -157,7 +155,7 @@ def test_hooks_and_links_of_a_repository_do_nothing(
         fetch(tmp_path, log, repository.url, "main", "../..")
 
 
-def test_what_a_killed_builder_left_is_swept(
+def test_files_of_a_killed_builder_are_removed(
     tmp_path: Path, repository: Repository, log: BuildLog
 ) -> None:
     half = tmp_path / "cache" / "checkouts" / f"{repository.second}.tmp-1"
@@ -209,7 +207,7 @@ def test_a_hostile_address_never_reaches_git(url: str) -> None:
         "file:///srv/a.git",
     ],
 )
-def test_an_honest_address_is_left_as_it_is(url: str) -> None:
+def test_safe_address_is_unchanged(url: str) -> None:
     assert check_url(url) == url
 
 

@@ -56,7 +56,7 @@ def changes(x):
 
 
 @pytest.mark.parametrize("x", ["returns", "fails"])
-def test_a_call_leaves_nothing_to_the_next(load: Any, x: str) -> None:
+def test_call_state_does_not_leak_into_the_next_call(load: Any, x: str) -> None:
     bench = load(SEES + CHANGES, "sees", "changes")
     before = bench.result("sees")
     for _ in range(2):
@@ -64,7 +64,7 @@ def test_a_call_leaves_nothing_to_the_next(load: Any, x: str) -> None:
     assert bench.result("sees") == before
 
 
-def test_what_loading_set_up_stays(load: Any, tmp_path: Any) -> None:
+def test_state_set_up_during_loading_is_kept(load: Any, tmp_path: Any) -> None:
     code = """
 import os, signal, sys, decimal
 os.chdir("/"); os.environ["MINE"] = "1"; decimal.getcontext().prec = 5
@@ -97,7 +97,7 @@ def f(x):
         assert printed(bench.call("f", x)) == f"tea {x}\n"
 
 
-def test_an_alarm_that_is_left_ends_no_later_call(load: Any) -> None:
+def test_leftover_alarm_does_not_interrupt_a_later_call(load: Any) -> None:
     code = """
 import signal, time
 def sets(x): signal.setitimer(signal.ITIMER_REAL, 0.05)

@@ -25,8 +25,8 @@ from agentd.supervisor.event_sources import QueueItem
 from flowctl.errors import FlowError, NotFound, SchemaMismatch, StateUnavailable
 from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
+from tests.agent_transcript import assigned
 from tests.fleets import agent
-from tests.playbook import assigned
 
 KEY = Key("shop", "parse.deploy1")
 BEAT = WorkerBeat(
@@ -152,7 +152,7 @@ def bench(tmp_path: Path) -> Bench:
     return Bench(tmp_path)
 
 
-def test_everything_is_listed_at_first_and_at_a_change_and_now_and_then(bench: Bench) -> None:
+def test_assignments_are_listed_at_start_on_change_and_periodically(bench: Bench) -> None:
     has_assignments = [AssignmentsRead((assigned(),), Desired.RUNNING)]
     assert bench.turn() == has_assignments
     assert bench.turn() == []
@@ -164,7 +164,7 @@ def test_everything_is_listed_at_first_and_at_a_change_and_now_and_then(bench: B
     assert bench.turn() == has_assignments
 
 
-def test_what_is_asked_of_the_agent_is_handed_on_at_each_list(bench: Bench) -> None:
+def test_log_requests_are_forwarded_with_each_listing(bench: Bench) -> None:
     bench.turn()
     bench.turn()
     assert bench.heeded == [["a question"]]
@@ -173,14 +173,14 @@ def test_what_is_asked_of_the_agent_is_handed_on_at_each_list(bench: Bench) -> N
     assert bench.heeded == [["a question"]] * 2
 
 
-def test_a_quiet_turn_costs_one_query(bench: Bench) -> None:
+def test_idle_poll_costs_one_query(bench: Bench) -> None:
     bench.turn()
     bench.store.calls.clear()
     bench.turn()
     assert bench.store.calls == [("revision",)]
 
 
-def test_word_of_a_change_is_worth_a_look_at_once(bench: Bench) -> None:
+def test_change_notification_triggers_an_immediate_poll(bench: Bench) -> None:
     bench.turn()
     bench.store.calls.clear()
     bench.state_sync._run_once(bench.control)
@@ -192,7 +192,7 @@ def test_word_of_a_change_is_worth_a_look_at_once(bench: Bench) -> None:
     assert bench.store.calls == [("revision",)]
 
 
-def test_the_longer_a_list_takes_the_rarer_news_calls_for_one(
+def test_slow_listings_are_triggered_less_often_by_notifications(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def slow(_name: str) -> list[Any]:
@@ -217,7 +217,7 @@ def test_the_longer_a_list_takes_the_rarer_news_calls_for_one(
     assert bench.store.calls == [("revision",)]
 
 
-def test_a_letter_does_not_put_off_the_next_look(bench: Bench) -> None:
+def test_report_does_not_delay_the_next_poll(bench: Bench) -> None:
     bench.turn()
     assert bench.state_sync._seconds_until_read() == pytest.approx(POLL)
     bench.clock.at += POLL / 2
@@ -228,7 +228,7 @@ def test_a_letter_does_not_put_off_the_next_look(bench: Bench) -> None:
     assert bench.state_sync._seconds_until_read() == 0.0
 
 
-def test_letters_arrive_as_what_they_are(bench: Bench) -> None:
+def test_each_report_type_is_stored_correctly(bench: Bench) -> None:
     bench.state_sync.send(ReportAgent(AgentStatus.RUNNING, "all well"))
     bench.state_sync.send(ReportDeployment(KEY, DeploymentStatus.ERROR, "why", 3))
     bench.state_sync.send(ReportWorker(BEAT, (1,), measure=True))
@@ -251,7 +251,7 @@ def test_letters_arrive_as_what_they_are(bench: Bench) -> None:
     assert bench.store.named("forget_worker") == [(BEAT.name,)]
 
 
-def test_news_of_a_worker_repeats_what_was_measured_last(bench: Bench) -> None:
+def test_worker_update_repeats_the_last_measurements(bench: Bench) -> None:
     bench.state_sync.send(ReportWorker(BEAT, (1,), measure=True))
     bench.turn()
     bench.state_sync.send(ReportWorker(BEAT, (1,), measure=False))
@@ -260,7 +260,7 @@ def test_news_of_a_worker_repeats_what_was_measured_last(bench: Bench) -> None:
     assert first.memory == second.memory > 0
 
 
-def test_while_the_database_is_away_the_newest_word_waits(bench: Bench) -> None:
+def test_newest_report_is_kept_while_the_database_is_down(bench: Bench) -> None:
     bench.turn()
     bench.store.broken = StateUnavailable("it does not answer")
     for number in range(100):
@@ -285,7 +285,7 @@ def test_an_older_schema_is_reported_and_waited_for(bench: Bench) -> None:
     assert len(bench.turn()) == 1
 
 
-def test_a_letter_about_something_gone_is_dropped(bench: Bench) -> None:
+def test_report_about_a_deleted_object_is_dropped(bench: Bench) -> None:
     bench.store.refused = NotFound("deployment", "parse.deploy1")
     bench.state_sync.send(ReportDeployment(KEY, DeploymentStatus.RUNNING))
     bench.turn()
@@ -294,7 +294,7 @@ def test_a_letter_about_something_gone_is_dropped(bench: Bench) -> None:
     assert bench.store.named("report") == []
 
 
-def test_a_request_to_the_agent_is_heard_by_its_own_beat(bench: Bench) -> None:
+def test_heartbeat_returns_requests_to_the_agent(bench: Bench) -> None:
     bench.turn()
     bench.store.requested = Desired.STOPPED
     assert bench.turn() == []
@@ -302,12 +302,12 @@ def test_a_request_to_the_agent_is_heard_by_its_own_beat(bench: Bench) -> None:
     assert bench.turn() == [AssignmentsRead((assigned(),), Desired.STOPPED)]
 
 
-def test_an_agent_that_nobody_knows_yet_runs(bench: Bench) -> None:
+def test_unregistered_agent_runs(bench: Bench) -> None:
     bench.store.known = False
     assert bench.turn() == [AssignmentsRead((assigned(),), Desired.RUNNING)]
 
 
-def test_at_the_end_everything_is_delivered(bench: Bench) -> None:
+def test_pending_reports_are_flushed_at_shutdown(bench: Bench) -> None:
     bench.state_sync.start()
     bench.state_sync.send(ReportAgent(AgentStatus.STOPPED, "bye"))
     bench.state_sync.stop(20)
@@ -315,7 +315,7 @@ def test_at_the_end_everything_is_delivered(bench: Bench) -> None:
     assert bench.store.named("beat")[-1][0].status is AgentStatus.STOPPED
 
 
-def test_the_end_waits_only_so_long(bench: Bench) -> None:
+def test_shutdown_wait_is_bounded(bench: Bench) -> None:
     bench.store.broken = StateUnavailable("it does not answer")
     bench.state_sync.start()
     bench.state_sync.send(ReportAgent(AgentStatus.STOPPED, "bye"))

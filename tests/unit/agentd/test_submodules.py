@@ -64,7 +64,7 @@ def read(code: Code, path: str) -> str:
     return Path(code.paths[0], path).read_text()
 
 
-def test_submodules_are_there_nested_and_relative_ones_too(made: Repositories) -> None:
+def test_nested_and_relative_submodules_are_checked_out(made: Repositories) -> None:
     made.make("app", "three", itself=f"file://{made.folder}/app")
     code = fetch(made)
     assert code.note == ""
@@ -75,7 +75,7 @@ def test_submodules_are_there_nested_and_relative_ones_too(made: Repositories) -
     assert Path(fetch(made, path="common/rates").paths[0], "rates.txt").read_text() == "one"
 
 
-def test_they_stay_at_the_pinned_commit(made: Repositories) -> None:
+def test_submodules_stay_at_the_pinned_commit(made: Repositories) -> None:
     before = fetch(made)
     made.make("common", "newer")
     assert fetch(made).paths == before.paths
@@ -86,14 +86,14 @@ def test_they_stay_at_the_pinned_commit(made: Repositories) -> None:
     assert before.identity != after.identity
 
 
-def test_what_was_fetched_serves_without_the_repositories(made: Repositories) -> None:
+def test_cached_submodules_work_without_their_repositories(made: Repositories) -> None:
     commit = fetch(made).commit
     made.folder.rename(made.folder.with_name("away"))
     code = fetch(made, commit)
     assert read(code, "common/rates/rates.txt") == "one"
 
 
-def test_one_that_cannot_be_fetched_is_named_and_fetched_later(made: Repositories) -> None:
+def test_unfetchable_submodule_is_reported_and_fetched_later(made: Repositories) -> None:
     lost = made.folder / "rates"
     lost.rename(made.folder / "away")
     code = fetch(made)
@@ -104,7 +104,7 @@ def test_one_that_cannot_be_fetched_is_named_and_fetched_later(made: Repositorie
     assert read(fetch(made), "common/rates/rates.txt") == "one"
 
 
-def test_one_that_shall_not_be_updated_is_left_out(made: Repositories) -> None:
+def test_submodule_with_updates_disabled_is_skipped(made: Repositories) -> None:
     made.git("app", "config", "-f", ".gitmodules", "submodule.common.update", "none")
     made.make("app", "without")
     code = fetch(made)
@@ -132,7 +132,7 @@ def test_credentials_go_to_the_same_host_only(url: str, parent: str, expected: s
     "url",
     ["/etc", "file:///etc", "../../../../etc", "--upload-pack=x", "ext::sh -c x", "http://h/x"],
 )
-def test_a_remote_repository_names_nothing_else(url: str) -> None:
+def test_unsafe_submodule_url_of_a_remote_repository_is_rejected(url: str) -> None:
     with pytest.raises(BuildFailed) as caught:
         submodule_url(url, "https://me:hunter2@example.org/shop/app")
     assert "hunter2" not in str(caught.value)

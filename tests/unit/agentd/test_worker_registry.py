@@ -20,7 +20,7 @@ ENTRY = RegistryEntry(
 )
 
 
-def test_what_is_written_is_read_and_what_is_struck_is_gone(tmp_path: Path) -> None:
+def test_entries_can_be_written_read_and_removed(tmp_path: Path) -> None:
     journal = WorkerRegistry(tmp_path / "j")
     journal.write(ENTRY)
     known = msgspec.structs.replace(ENTRY, identity=Identity("boot", 12, 345))
@@ -31,7 +31,7 @@ def test_what_is_written_is_read_and_what_is_struck_is_gone(tmp_path: Path) -> N
     assert list(journal.read()) == []
 
 
-def test_a_damaged_entry_is_put_aside(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_damaged_entry_is_set_aside(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     journal = WorkerRegistry(tmp_path)
     journal.write(ENTRY)
     (tmp_path / "bad.worker").write_text('{"name": 3}')

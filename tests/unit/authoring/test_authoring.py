@@ -65,7 +65,7 @@ def test_examples_in_the_docs_run() -> None:
     assert doctest.testmod(values).failed == 0
 
 
-def test_a_network_is_the_values_of_its_recipe() -> None:
+def test_decorated_network_equals_its_recipe() -> None:
     recipe = recipe_of(Everything)
     assert recipe["network"] == "shop"
     assert recipe["strategy"] == "efficient"
@@ -95,12 +95,12 @@ def test_a_processor_alone_is_a_network_of_its_name() -> None:
     assert list(recipe["processors"]) == ["order_store"]
 
 
-def test_decorated_code_is_called_as_ever() -> None:
+def test_decorated_code_is_still_directly_callable() -> None:
     assert Price().total({"a": 1, "b": 2}) == 3
     assert OrderStore.forget(1) is None  # type: ignore[func-returns-value]
 
 
-def test_those_who_inherit_must_say_what_they_are() -> None:
+def test_subclasses_need_their_own_decorator() -> None:
     class Special(OrderStore):
         @socket
         def extra(self, order: object) -> object:
@@ -114,7 +114,7 @@ def test_those_who_inherit_must_say_what_they_are() -> None:
     assert found["source"]["module"] == "m:Special"
 
 
-def test_a_method_that_is_overridden_without_a_mark_is_no_socket() -> None:
+def test_undecorated_override_is_not_a_socket() -> None:
     @processor(source={"code": "", "module": "m"})
     class Less(OrderStore):
         def save(self, order: object) -> object:
@@ -193,7 +193,7 @@ def _same_processor_twice() -> type:
         (lambda: 5, "5 is not a class"),
     ],
 )
-def test_what_cannot_be_says_why(make: Any, complaint: str) -> None:
+def test_invalid_declaration_reports_the_reason(make: Any, complaint: str) -> None:
     with pytest.raises(InvalidInput, match=complaint):
         recipe_of(make())
 
@@ -217,7 +217,7 @@ def test_decorators_on_the_wrong_thing_are_refused_at_once() -> None:
         ("__main__", "/x/tool.py", "/x", "tool"),
     ],
 )
-def test_workers_import_a_class_from_where_it_lies(
+def test_workers_import_a_class_from_its_source_location(
     monkeypatch: pytest.MonkeyPatch, module: str, file: str, folder: str, name: str
 ) -> None:
     home = types.ModuleType(module)
@@ -227,7 +227,7 @@ def test_workers_import_a_class_from_where_it_lies(
     assert values.place_of(OrderStore) == (folder, f"{name}:OrderStore")
 
 
-def test_a_class_of_no_file_must_say_where_its_code_is(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_class_without_a_file_must_declare_its_source(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(OrderStore, "__module__", "nowhere.to.be.found")
     with pytest.raises(InvalidInput, match="not in a file"):
         recipe_of(OrderStore)
@@ -254,7 +254,7 @@ def test_decorators_know_every_key_of_a_recipe(said: Any, kind: Any, elsewhere: 
     assert set(get_type_hints(said)) | elsewhere == _keys(kind)
 
 
-def test_types_of_processors_are_said_in_the_decorator() -> None:
+def test_processor_types_are_declared_in_the_decorator() -> None:
     @processor(type="router", source={"code": "", "module": "m:Sort"})
     class Sort:
         @plug("desk.take", route="big")
@@ -275,7 +275,7 @@ def test_types_of_processors_are_said_in_the_decorator() -> None:
     assert Route(1, plugs=["big"]).result == 1
 
 
-def test_canvases_name_functions_or_what_recipes_write() -> None:
+def test_canvases_reference_functions_or_recipe_names() -> None:
     @processor(
         type="funnel", steps=[OrderStore.save, ["prices.total", Price.total]], final=Price.total
     )
@@ -303,7 +303,7 @@ def test_canvases_name_functions_or_what_recipes_write() -> None:
     assert bill.canvas == "funnel([store.save, [prices.total, prices.total]], prices.total)"
 
 
-def test_a_step_that_is_no_socket_says_so() -> None:
+def test_step_that_is_not_a_socket_is_reported() -> None:
     @processor(type="pipeline", steps=[OrderStore.save])
     class Lonely: ...
 
@@ -315,7 +315,7 @@ def test_canvases_are_the_same_here_and_in_recipes() -> None:
     assert values.CANVASES == CANVASES
 
 
-def test_a_class_can_stand_for_a_network() -> None:
+def test_class_can_embed_a_network() -> None:
     @processor(network="billing", open_sockets={"pay": "till.charge"})
     class Pay:
         """Charges the customer."""

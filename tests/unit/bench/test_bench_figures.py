@@ -16,7 +16,7 @@ def fails() -> float:
     raise TimeoutError("the worker did not come\nand more")
 
 
-def test_a_figure_that_fails_leaves_the_others(
+def test_failed_measurement_keeps_the_others(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     notes = Notes(tmp_path / "notes", "race")
@@ -31,7 +31,7 @@ def test_a_figure_that_fails_leaves_the_others(
     assert "ours/two: FAILED" in capsys.readouterr().err
 
 
-def test_a_part_that_wrote_nothing_found_nothing(tmp_path: Path) -> None:
+def test_part_without_output_has_no_figures(tmp_path: Path) -> None:
     assert collected(tmp_path / "notes") == Figures({}, {})
 
 
@@ -52,7 +52,7 @@ def test_a_goal_is_met_not_met_or_not_measured() -> None:
     assert words["1d"] == "not measured"
 
 
-def test_documents_keep_what_people_wrote_and_get_the_tables() -> None:
+def test_documents_keep_their_prose_and_get_updated_tables() -> None:
     page = "Before.\n<!-- bench: hops -->\nold\n<!-- end -->\nBetween.\n<!-- bench: run -->\n<!-- end -->\n"
     found = written(page, told(**{f"race/{OURS}/one": 4321.0}))
     assert "Before." in found
@@ -63,7 +63,7 @@ def test_documents_keep_what_people_wrote_and_get_the_tables() -> None:
     assert written(found, told(**{f"race/{OURS}/one": 4321.0})) == found
 
 
-def test_a_goal_that_is_not_met_needs_a_word_on_what_limits_it() -> None:
+def test_missed_goal_needs_an_explanation() -> None:
     run = told(**{f"race/{OURS}/one": 10.0, f"race/{OURS}/p50": 100.0})
     assert limits("- **1a** Two\n  cpus.\n- **2a** None.\n", run) == {"1a": "Two cpus.", "3a": ""}
     assert limits("- **1a, 3a** Two cpus.\n", run) == {"1a": "Two cpus.", "3a": "Two cpus."}

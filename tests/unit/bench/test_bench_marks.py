@@ -30,18 +30,18 @@ def test_flows_count_from_the_first_call_to_the_last() -> None:
     ],
     ids=["no second", "no first", "second before first"],
 )
-def test_a_flow_that_did_not_run_both_stages_is_no_figure(ran: list[Stage]) -> None:
+def test_flow_that_skipped_a_stage_gives_no_figure(ran: list[Stage]) -> None:
     with pytest.raises(AssertionError, match="1 of 1 flows did not run both stages"):
         flows(ran, 1)
 
 
-def test_idle_is_what_nobody_used_while_calls_had_not_begun() -> None:
+def test_idle_time_is_unused_capacity_while_calls_were_waiting() -> None:
     naps = [Nap(0, 4 * SECOND, 1), Nap(0, SECOND, 2), Nap(4 * SECOND, 5 * SECOND, 1)]
     assert makespan(naps) == 5
     assert idle(naps, 2) == 3
 
 
-def test_one_more_has_joined_with_its_first_call() -> None:
+def test_added_worker_counts_as_joined_at_its_first_call() -> None:
     naps = [Nap(0, SECOND, 1), Nap(2 * SECOND, 3 * SECOND, 1), Nap(5 * SECOND, 6 * SECOND, 2)]
     assert joined(naps, SECOND) == 4
     assert joined(naps[:2], SECOND) is None

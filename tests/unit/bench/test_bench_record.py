@@ -31,7 +31,7 @@ def test_one_part_replaces_only_its_own_figures(tmp_path, monkeypatch):
     assert "Measured separately" not in summary(whole)
 
 
-def test_only_the_figures_of_a_busy_time_are_in_doubt():
+def test_only_figures_measured_under_load_are_marked_doubtful():
     part = {"seconds": 1, "others, % of all cpus": 1.0}
     busy = {**part, "others, % of all cpus": 80.0, "date": "today", "machine": "this machine"}
     told = bench._new_record(Options()) | {"minutes": 1.0, "parts": {"idle": part, "api": busy}}

@@ -27,7 +27,7 @@ def test_an_embedded_url_without_a_file_is_misconfigured(url: str) -> None:
         open_broker(url)
 
 
-def test_an_unknown_scheme_is_told_without_its_password() -> None:
+def test_unknown_scheme_is_reported_without_its_password() -> None:
     with pytest.raises(Misconfigured) as failure:
         open_broker("redis://me:secret@host/0")
     assert "secret" not in failure.value.message

@@ -24,7 +24,7 @@ def test_a_plain_message_has_no_headers() -> None:
     }
 
 
-def test_headers_of_ours_have_our_prefix() -> None:
+def test_flowctl_headers_have_the_prefix() -> None:
     sent = message(
         parent="p",
         plug="a-b",
@@ -55,7 +55,7 @@ def test_headers_of_ours_have_our_prefix() -> None:
     }
 
 
-def test_missing_ids_are_made() -> None:
+def test_missing_ids_are_generated() -> None:
     found = from_properties({}, b"1")
     assert len(found.id) == 32
     assert found.run_id == found.id
@@ -80,12 +80,12 @@ def test_foreign_text_headers_are_kept_and_others_are_not() -> None:
     assert from_properties({"headers": headers}, b"").extra == {"team": "a"}
 
 
-def test_extra_headers_cannot_pretend_to_be_ours() -> None:
+def test_extra_headers_cannot_override_flowctl_headers() -> None:
     sent = message(extra={"x-fc-plug": "forged", "traceparent": "forged", "fine": "1"})
     assert to_properties(sent)["headers"] == {"fine": "1"}
 
 
-def test_times_are_exact_among_us_and_whole_seconds_from_others() -> None:
+def test_own_timestamps_are_exact_and_foreign_ones_are_whole_seconds() -> None:
     at = datetime(2026, 7, 30, 1, 2, 3, 456789, UTC)
     properties = to_properties(message(sent_at=at))
     assert from_properties(properties, b"1").sent_at == at
@@ -122,7 +122,9 @@ def test_times_are_exact_among_us_and_whole_seconds_from_others() -> None:
     ],
     ids=lambda value: str(value)[:40],
 )
-def test_what_cannot_be_is_malformed_and_can_still_be_shown(properties: dict[str, object]) -> None:
+def test_invalid_message_is_malformed_and_can_still_be_displayed(
+    properties: dict[str, object],
+) -> None:
     with pytest.raises(Malformed) as failure:
         from_properties(properties, b"body")
     shown = salvage(properties, b"body")
@@ -145,12 +147,12 @@ def test_what_cannot_be_is_malformed_and_can_still_be_shown(properties: dict[str
     ],
     ids=lambda value: ascii(value)[:30],
 )
-def test_what_amqp_cannot_carry_is_refused(fields: dict[str, object]) -> None:
+def test_values_that_amqp_cannot_carry_are_rejected(fields: dict[str, object]) -> None:
     with pytest.raises(Malformed):
         to_properties(message(**fields))
 
 
-def test_limits_are_told_apart_from_nonsense() -> None:
+def test_oversized_body_and_headers_raise_too_large() -> None:
     to_properties(message(body=b"x" * MAX_SENT))
     with pytest.raises(TooLarge, match="16,777,217"):
         to_properties(message(body=b"x" * (MAX_SENT + 1)))

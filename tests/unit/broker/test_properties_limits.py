@@ -31,7 +31,7 @@ LONG = "x" * 2700
     ],
     ids=lambda value: ascii(value)[:40],
 )
-def test_what_cannot_be_an_id_is_malformed(properties: dict[str, object], reason: str) -> None:
+def test_invalid_id_is_malformed(properties: dict[str, object], reason: str) -> None:
     with pytest.raises(Malformed, match=reason):
         from_properties(properties, b"1")
     assert salvage(properties, b"1").body == b"1"
@@ -43,6 +43,6 @@ def test_the_reason_of_a_dead_letter_may_be_any_text() -> None:
 
 
 @pytest.mark.parametrize("fields", [{"parent": LONG}, {"replays": "\0"}, {"id": "\0"}])
-def test_such_an_id_is_not_sent(fields: dict[str, str]) -> None:
+def test_invalid_id_is_not_sent(fields: dict[str, str]) -> None:
     with pytest.raises(Malformed):
         to_properties(Message(**{"id": "c", "run_id": "r", "body": b"1"} | fields))  # type: ignore[arg-type]

@@ -26,7 +26,7 @@ def test_a_unix_time_is_refused(number: str) -> None:
     assert "2026-11-05T14:00" in caught.value.remedy
 
 
-def test_the_description_of_the_api_says_so() -> None:
+def test_api_description_documents_bare_times() -> None:
     paths = document([])["paths"]
     found = [
         parameter

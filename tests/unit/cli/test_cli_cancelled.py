@@ -33,7 +33,7 @@ def command(tmp_path: Path) -> Command:
     return made
 
 
-def test_cancel_says_that_nothing_will_start(command: Command) -> None:
+def test_cancel_reports_that_nothing_will_start(command: Command) -> None:
     first, second = (command.ok("-q", "send", "p.f", "1").out.strip() for _ in range(2))
     assert command.ok("cancel", first, second).err == "".join(
         f"call {sent} cancelled: no worker will start it\n" for sent in (first, second)

@@ -8,14 +8,14 @@ from flowctl.cli.frame.lazy import load
 
 
 @pytest.mark.parametrize("name", COMMANDS)
-def test_every_command_is_there_and_explains_itself(name: str) -> None:
+def test_every_command_exists_and_has_help(name: str) -> None:
     command = load(COMMANDS[name], name)
     ctx = typer.Context(command, info_name=name)
     assert f"Usage: {name}" in command.get_help(ctx)
     assert command.help
 
 
-def test_every_command_of_a_group_explains_itself() -> None:
+def test_every_subcommand_has_help() -> None:
     groups = [load(place, name) for name, place in COMMANDS.items()]
     inner = [one for group in groups for one in getattr(group, "commands", {}).values()]
     assert len(inner) > 20
@@ -29,7 +29,7 @@ def test_the_overview_names_every_command_once() -> None:
         assert text.count(f"\n  {name} ") == (0 if place.hidden else 1), name
 
 
-def test_every_option_says_what_it_is_for() -> None:
+def test_every_option_has_help() -> None:
     commands = [load(place, name) for name, place in COMMANDS.items()]
     inner = [one for group in commands for one in getattr(group, "commands", {}).values()]
     silent = [

@@ -46,6 +46,6 @@ def test_json_and_yaml_hold_the_same_in_every_encoding(encoding: str) -> None:
     assert document(shown("yaml", encoding).decode()) == VALUE
 
 
-def test_text_for_people_keeps_what_the_terminal_has() -> None:
+def test_text_output_escapes_characters_the_terminal_lacks() -> None:
     assert shown("text", "latin-1").startswith("Zoë \\U0001f469".encode("latin-1"))
     assert shown("text", "ascii").startswith(b"Zo\\xeb ")

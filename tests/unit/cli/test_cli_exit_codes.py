@@ -86,7 +86,7 @@ def test_the_table_of_exit_codes(error: errors.FlowError, code: int) -> None:
 
 
 @pytest.mark.parametrize("source", [INTERRUPTED_IMPORT, INTERRUPTED_CLASS], ids=["exec", "class"])
-def test_ctrl_c_has_its_code_also_where_it_strikes_an_import(tmp_path: Path, source: str) -> None:
+def test_ctrl_c_during_an_import_has_the_same_exit_code(tmp_path: Path, source: str) -> None:
     (tmp_path / "struck.py").write_text(source)
     done = subprocess.run(
         [sys.executable, "-m", "struck"], cwd=tmp_path, capture_output=True, text=True, check=False

@@ -36,9 +36,7 @@ def test_global_flags_go_first(line: list[str], sorted_line: list[str]) -> None:
         (["ls"], False),
     ],
 )
-def test_a_line_that_cannot_be_parsed_still_says_whether_it_wants_json(
-    line: list[str], wanted: bool
-) -> None:
+def test_unparsable_command_line_still_selects_json_output(line: list[str], wanted: bool) -> None:
     assert wants_json(line) is wanted
 
 

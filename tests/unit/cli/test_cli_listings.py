@@ -68,7 +68,7 @@ def test_every_listing_is_whole(home: tuple[Command, Control]) -> None:
     assert {row["message"] for row in rows} == {"'=1+1"}
 
 
-def test_limits_that_are_given_hold(home: tuple[Command, Control]) -> None:
+def test_explicit_limits_are_respected(home: tuple[Command, Control]) -> None:
     command, _ = home
     assert len(command.ok("ls", "calls", "--rows", "7", "-o", "json").json["items"]) == 7
     assert len(command.ok("errors", "--limit", "3", "-o", "jsonl").out.splitlines()) == 3

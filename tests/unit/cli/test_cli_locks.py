@@ -40,7 +40,7 @@ def test_locks_are_shown(flowctl: Command) -> None:
     assert set(shown.values()) == {None}
 
 
-def test_a_refused_change_and_the_way_out(flowctl: Command) -> None:
+def test_rejected_change_shows_the_remedy(flowctl: Command) -> None:
     for words in (["scale", "parse=3"], ["unlock", "processor", "parse"]):
         refused = flowctl(*words)
         assert refused.code == 5, refused
@@ -60,7 +60,7 @@ def test_own_locks(flowctl: Command) -> None:
     assert "LOCK" not in flowctl.ok("ls", "networks").out
 
 
-def test_what_cannot_be_locked(flowctl: Command) -> None:
+def test_invalid_lock_targets(flowctl: Command) -> None:
     assert "use one of network, processor" in flowctl("lock", "worker", "x").err
     assert "which processor?" in flowctl("lock", "processor").err
     assert flowctl("lock", "processor", "nope").code == 4

@@ -20,7 +20,9 @@ NOW = datetime(2026, 11, 5, tzinfo=UTC)
     "output",
     [OutputFormat.JSON, OutputFormat.JSONL, OutputFormat.YAML, OutputFormat.NAME, OutputFormat.CSV],
 )
-def test_few_rows_are_held(capsys: pytest.CaptureFixture[str], output: OutputFormat) -> None:
+def test_few_rows_are_kept_in_memory(
+    capsys: pytest.CaptureFixture[str], output: OutputFormat
+) -> None:
     held = []
 
     def pages() -> Iterator[Table]:

@@ -13,7 +13,7 @@ processors: {till: {source: {code: 'def charge(n): return n'}, sockets: {charge:
 SHOP = "network: shop\nprocessors: {pay: {network: billing}}\n"
 
 
-def test_apply_updates_them(tmp_path: Path) -> None:
+def test_apply_updates_outdated_copies(tmp_path: Path) -> None:
     flowctl = Command(tmp_path / "home")
     for text in (BILLING, SHOP):
         flowctl.ok("apply", "-", "-y", stdin=text)

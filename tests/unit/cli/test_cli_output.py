@@ -58,12 +58,12 @@ def test_jsonl_is_one_item_a_line(capsys: pytest.CaptureFixture[str]) -> None:
     assert [item["name"] for item in items] == ["007", "b"]
 
 
-def test_yaml_says_the_same_as_json(capsys: pytest.CaptureFixture[str]) -> None:
+def test_yaml_has_the_same_content_as_json(capsys: pytest.CaptureFixture[str]) -> None:
     text = written(capsys, OutputFormat.YAML)
     assert yaml.safe_load(text) == json.loads(written(capsys, OutputFormat.JSON))
 
 
-def test_name_is_for_other_commands(capsys: pytest.CaptureFixture[str]) -> None:
+def test_name_output_is_usable_by_other_commands(capsys: pytest.CaptureFixture[str]) -> None:
     assert written(capsys, OutputFormat.NAME) == "007\nb\n"
 
 
@@ -79,13 +79,13 @@ def test_only_the_first_status_is_coloured() -> None:
     assert tinted("running-late.x  -") == "running-late.x  -"
 
 
-def test_colours_add_nothing_but_colours() -> None:
+def test_colours_do_not_change_the_text() -> None:
     colored = grid(TABLE, Flags(color=Color.ALWAYS))
     bare = grid(TABLE, Flags(color=Color.NEVER))
     assert colored.replace("\x1b[32m", "").replace("\x1b[0m", "") == bare
 
 
-def test_a_sheet_has_properties_tables_and_texts(capsys: pytest.CaptureFixture[str]) -> None:
+def test_detail_view_has_properties_tables_and_texts(capsys: pytest.CaptureFixture[str]) -> None:
     sheet = Sheet(
         kind="thing", name="a", properties=(("name", "a"), ("longer key", "b")),
         document={"name": "a"}, tables=(("Parts", TABLE),), texts=(("Code", "x = 1\ny = 2"),),

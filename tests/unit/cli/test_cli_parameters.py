@@ -19,17 +19,17 @@ NOW = datetime(2026, 11, 5, 12, 0, tzinfo=UTC)
     ("text", "length"),
     [("", 0), ("90", 90), ("1.5", 1.5), ("250ms", 0.25), ("1h30m", 5400), ("2d", 172800)],
 )
-def test_lengths_of_time(text: str, length: float) -> None:
+def test_valid_durations(text: str, length: float) -> None:
     assert seconds(text) == pytest.approx(length)
 
 
 @pytest.mark.parametrize("text", ["soon", "5 m", "-3s", "3x", "s"])
-def test_no_lengths_of_time(text: str) -> None:
+def test_invalid_durations(text: str) -> None:
     with pytest.raises(InvalidInput, match="invalid duration"):
         seconds(text)
 
 
-def test_moments() -> None:
+def test_timestamps() -> None:
     assert moment("", NOW) is None
     assert moment("10m", NOW) == NOW - timedelta(minutes=10)
     assert moment("2026-11-05T11:00:00+00:00", NOW) == NOW - timedelta(hours=1)
@@ -38,17 +38,17 @@ def test_moments() -> None:
 
 
 @pytest.mark.parametrize(("amount", "cpus"), [("4", 4), ("+2", 5), ("-3", 0), ("0", 0)])
-def test_amounts_of_cpus(amount: str, cpus: int) -> None:
+def test_valid_concurrency_amounts(amount: str, cpus: int) -> None:
     assert target_cpus(3, amount) == cpus
 
 
 @pytest.mark.parametrize("amount", ["-4", "many", "", "1.5", "1000000"])
-def test_amounts_that_cannot_be(amount: str) -> None:
+def test_invalid_concurrency_amounts(amount: str) -> None:
     with pytest.raises(InvalidInput):
         target_cpus(3, amount)
 
 
-def test_watching_tells_what_came_changed_and_went() -> None:
+def test_watch_reports_added_changed_and_removed_rows() -> None:
     told = changed(
         {"a": {"n": 1}, "b": {"n": 1}, "c": {"n": 1}}, {"a": {"n": 1}, "b": {"n": 2}, "d": {"n": 1}}
     )

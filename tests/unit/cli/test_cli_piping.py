@@ -39,7 +39,7 @@ def test_a_line_that_cannot_be_read_is_named() -> None:
         next(lines)
 
 
-def test_a_line_ends_where_people_end_it_and_not_within_a_text() -> None:
+def test_lines_split_only_at_real_line_endings() -> None:
     text = '"a\u2028b\x85"\r\n2\r3'
     assert [payload.body.decode() for payload in payloads_of(open_input(text), json_payload)] == [
         '"a\u2028b\x85"',

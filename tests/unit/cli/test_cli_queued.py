@@ -15,7 +15,7 @@ processors:
 """
 
 
-def test_a_call_that_waits_is_found_by_its_id(tmp_path: Path) -> None:
+def test_queued_call_is_found_by_its_id(tmp_path: Path) -> None:
     command = Command(tmp_path / "home")
     command.ok("apply", "-", "-y", stdin=RECIPE)
     first, second = (command.ok("-q", "send", "p.f", "1").out.strip() for _ in range(2))

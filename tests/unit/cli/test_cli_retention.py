@@ -17,7 +17,7 @@ def flowctl(tmp_path_factory: pytest.TempPathFactory) -> Command:
     return Command(folder)
 
 
-def test_ages_are_said_shown_and_taken_back(flowctl: Command) -> None:
+def test_retention_ages_are_set_shown_and_reset(flowctl: Command) -> None:
     assert "calls: kept for 14d" in flowctl.ok("gc", "--keep", "calls=14d").err
     items = json.loads(flowctl.ok("gc", "--dry-run", "-o", "json").out)["items"]
     assert [item["kind"] for item in items] == ["calls", "events", "samples", "trash", "journal"]
@@ -28,7 +28,7 @@ def test_ages_are_said_shown_and_taken_back(flowctl: Command) -> None:
     assert [(item["older_than"], item["who"]) for item in items] == [(7 * 86400, "")]
 
 
-def test_what_goes_for_good_is_asked_for(flowctl: Command) -> None:
+def test_permanent_deletion_requires_confirmation(flowctl: Command) -> None:
     asked = flowctl("gc", "--older-than", "0", "--no-input")
     assert asked.code == 2
     assert flowctl("gc", FLOWCTL_READONLY="1").code == 6
@@ -40,7 +40,7 @@ def test_what_goes_for_good_is_asked_for(flowctl: Command) -> None:
     assert [item["kind"] for item in items] == ["calls", "events", "journal"]
 
 
-def test_wrong_kinds_and_ages_are_told(flowctl: Command) -> None:
+def test_invalid_kinds_and_ages_are_reported(flowctl: Command) -> None:
     assert 'did you mean "calls"' in flowctl("gc", "cals").err
     assert "belong to no network" in flowctl("gc", "samples", "-n", "shop").err
     assert "write calls=14d" in flowctl("gc", "--keep", "calls").err

@@ -33,7 +33,7 @@ def test_rows_columns_and_order_are_chosen(flowctl: Command) -> None:
     assert json.loads(items.out.splitlines()[0]) == {"name": "mail", "cpus": 2}
 
 
-def test_what_is_no_column_or_no_filter_is_told(flowctl: Command) -> None:
+def test_unknown_column_or_filter_is_reported(flowctl: Command) -> None:
     wrong = flowctl("ls", "processors", "--columns", "name,cpux")
     assert wrong.code == 2
     assert 'did you mean "concurrency"' in wrong.err
@@ -41,7 +41,7 @@ def test_what_is_no_column_or_no_filter_is_told(flowctl: Command) -> None:
     assert 'invalid number "many"' in flowctl("ls", "processors", "--filter", "cpus>many").err
 
 
-def test_jq_takes_any_answer_and_strings_come_bare(flowctl: Command) -> None:
+def test_jq_accepts_any_output_and_prints_raw_strings(flowctl: Command) -> None:
     names = flowctl.ok("ls", "processors", "--jq", '.items[] | select(.name != "mail") | .name')
     assert sorted(names.out.split()) == ["parse", "store"]
     lines = flowctl.ok("ls", "processors", "-o", "jsonl", "--jq", ".cpus + 1")

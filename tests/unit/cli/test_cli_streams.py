@@ -9,7 +9,7 @@ import pytest
 from flowctl.cli.frame.streams import is_unwritable, tell
 
 
-def test_talk_to_a_full_disk_is_dropped(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_stderr_messages_to_a_full_disk_are_dropped(monkeypatch: pytest.MonkeyPatch) -> None:
     with Path("/dev/full").open("w") as full:
         monkeypatch.setattr("sys.stderr", full)
         tell("one\n")
@@ -17,7 +17,7 @@ def test_talk_to_a_full_disk_is_dropped(monkeypatch: pytest.MonkeyPatch) -> None
         assert os.path.samestat(os.fstat(full.fileno()), Path(os.devnull).stat())
 
 
-def test_only_errors_of_a_stream_are_those_of_the_answer() -> None:
+def test_only_stream_errors_count_as_output_errors() -> None:
     assert is_unwritable(OSError(errno.ENOSPC, "full"))
     assert not is_unwritable(OSError(errno.ENOSPC, "full", "/a/file"))
     assert not is_unwritable(OSError(errno.ENOENT, "none"))

@@ -12,7 +12,7 @@ def test_an_agent_takes_both_names(name: str) -> None:
     assert command_line().parse_args([name, "8"]).cpus == 8
 
 
-def test_every_command_that_takes_cpus_takes_the_current_name() -> None:
+def test_every_command_with_a_cpus_flag_accepts_concurrency() -> None:
     known = set(options())
     older = [name.rpartition(" ")[0] for name in known if name.endswith(" --cpus")]
     assert len(older) == 6

@@ -43,7 +43,7 @@ AROUND_CHANGES = st.builds(
 
 @settings(suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(at=MOMENTS | AROUND_CHANGES)
-def test_a_printed_time_finds_what_it_belongs_to(zone: str, at: datetime) -> None:
+def test_printed_time_can_be_used_to_find_its_record(zone: str, at: datetime) -> None:
     for shown, unit in (
         (clock_time(at), timedelta(milliseconds=1)),
         (clock_time(at, "seconds"), timedelta(seconds=1)),
@@ -66,7 +66,7 @@ def test_short_times_mean_the_latest(zone: str, age: timedelta) -> None:
     assert begin <= NOW - age <= end, shown
 
 
-def test_local_time_is_what_the_clock_on_the_wall_shows(zone: str) -> None:
+def test_local_time_is_wall_clock_time(zone: str) -> None:
     shown = {
         "UTC": "12:30:00", "America/New_York": "07:30:00", "Europe/Berlin": "13:30:00",
         "Asia/Kolkata": "18:00:00", "Australia/Lord_Howe": "23:30:00",

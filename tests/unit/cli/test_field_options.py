@@ -44,7 +44,7 @@ def run(job: Job, *words: str, is_new: bool = False) -> tuple[Job, str]:
     return found[0], done.output
 
 
-def test_options_change_only_what_they_name() -> None:
+def test_options_change_only_the_named_fields() -> None:
     job = Job(name="a", env={"A": "1", "B": "2"}, note="old", plan=Plan(hidden=7))
     words = ("--cpus", "5", "--delay", "1m", "--env", "A=", "--env", "C=3", "-m", "9")
     assert run(job, *words)[0] == Job(

@@ -61,7 +61,7 @@ def run(flow: Flow) -> list[str]:
     return found
 
 
-def test_map_yields_what_leaves_the_network_however_long_it_takes(
+def test_map_yields_network_outputs_however_long_they_take(
     kiosk: Flow, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(streams, "_MISSED_AFTER", 0.0)
@@ -70,13 +70,13 @@ def test_map_yields_what_leaves_the_network_however_long_it_takes(
     assert list(stream) == [101, 102, 103]
 
 
-def test_a_handle_by_id_returns_what_left_the_network(kiosk: Flow) -> None:
+def test_handle_by_id_returns_the_network_output(kiosk: Flow) -> None:
     sent = kiosk.vat.find.send(1)
     assert run(kiosk) == [sent.id]
     assert [kiosk.handle(sent.id).result(60), sent.result(60)] == [101, 101]
 
 
-def test_the_address_of_a_result_has_what_left_the_network(kiosk: Flow) -> None:
+def test_result_url_returns_the_network_output(kiosk: Flow) -> None:
     _, secret = tokens.add(kiosk._session.control, "web", Role.OPERATOR)
     sent = kiosk.vat.find.send(1)
     headers = [(b"authorization", f"Bearer {secret}".encode())]

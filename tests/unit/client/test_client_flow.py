@@ -82,7 +82,7 @@ def test_examples_in_the_docs_run(home: Path) -> None:
     assert doctest.testmod(flow).failed == 0
 
 
-def test_a_call_is_queued_then_ended_and_anybody_can_fetch_it(shop: Flow) -> None:
+def test_call_is_queued_finishes_and_can_be_fetched_by_any_client(shop: Flow) -> None:
     handle = shop.price.total.send([1, 2])
     assert (handle.status, handle.done) == ("queued", False)
     with pytest.raises(NotFound):
@@ -105,7 +105,7 @@ def test_a_call_is_queued_then_ended_and_anybody_can_fetch_it(shop: Flow) -> Non
     assert [each.id for each in handle.trace()] == [handle.id]
 
 
-def test_a_failure_is_told_with_the_remote_traceback_and_never_rebuilt(shop: Flow) -> None:
+def test_failure_has_the_remote_traceback_and_is_never_reconstructed(shop: Flow) -> None:
     handle = shop.price.total.send("x")
     failure = Failure(type="TypeError", message="not a list", traceback="Traceback ...\nTypeError")
     ends(shop, handle, None, status=CallStatus.FAILED, failure=failure)
@@ -130,14 +130,14 @@ def test_results_are_bytes_and_text_by_their_content_type(shop: Flow) -> None:
     assert {m.content_type for m in peeked} == {"application/octet-stream", "application/json"}
 
 
-def test_one_key_is_one_call(shop: Flow) -> None:
+def test_same_key_gives_one_call(shop: Flow) -> None:
     first = shop.price.total.send([1], key="order-1")
     assert shop.price.total.send([1], key="order-1") == first
     assert shop.price.total.send([1], key="order-2") != first
     assert len({each.id for each in shop.price.total.send_many([1, 2, 3], key="k")}) == 3
 
 
-def test_a_delay_keeps_it_back(shop: Flow) -> None:
+def test_delay_postpones_the_call(shop: Flow) -> None:
     shop.price.total.send([1], delay=600)
     shop.price.total.send([1])
     assert waiting(shop, "shop.price.total") == 1
@@ -165,7 +165,7 @@ def test_named_values_are_one_call_however_it_is_fetched(shop: Flow) -> None:
         shop.words.add.send(1, left=1)
 
 
-def test_nobody_waits_for_what_is_never_recorded(shop: Flow) -> None:
+def test_unrecorded_call_is_not_awaited(shop: Flow) -> None:
     for wait in (
         lambda: shop.quick.go(1),
         lambda: shop.quick.go.map([1]),
@@ -193,7 +193,7 @@ class Eager(list[Any]):
             yield each
 
 
-def test_map_has_so_many_on_their_way_and_no_more(shop: Flow) -> None:
+def test_map_limits_calls_in_flight(shop: Flow) -> None:
     source = Eager(40)
     results = shop.price.total.map(source, ahead=10, timeout=PATIENCE)
     assert source.taken == 10
@@ -210,7 +210,7 @@ def test_map_has_so_many_on_their_way_and_no_more(shop: Flow) -> None:
         shop.price.total.map([1], ahead=0)
 
 
-def test_map_raises_or_returns_what_failed_in_its_place(shop: Flow) -> None:
+def test_map_raises_or_returns_failures_in_position(shop: Flow) -> None:
     failure = Failure(type="ValueError", message="no")
     for _ in range(2):
         results = shop.price.total.map([1, 2, 3], return_exceptions=_ == 0)
@@ -232,7 +232,7 @@ def test_map_raises_or_returns_what_failed_in_its_place(shop: Flow) -> None:
                 next(results)
 
 
-def test_giving_up_in_an_event_loop_leaves_nothing_behind(shop: Flow) -> None:
+def test_abandoning_an_async_wait_leaks_nothing(shop: Flow) -> None:
     async def impatient() -> None:
         handle = await shop.price.total.asend([1])
         with pytest.raises(TimedOut):
@@ -260,7 +260,7 @@ def test_a_recipe_is_a_file_a_spec_or_a_class(home: Path) -> None:
             opened.apply(dict)
 
 
-def test_names_are_found_and_mistakes_are_helped(shop: Flow) -> None:
+def test_names_are_resolved_and_typos_get_suggestions(shop: Flow) -> None:
     assert {"price", "words", "apply"} <= set(dir(shop))
     assert dir(shop.words) == ["add", "ask"]
     assert repr(shop["words.ask"]) == repr(shop.words.ask) == "Socket('words.ask')"
@@ -304,7 +304,7 @@ def test_a_function_is_found_by_module_and_name_and_never_by_one_of_them(shop: F
         shop.function("shop.left", "total")
 
 
-def test_it_acts_only_while_it_is_open(home: Path) -> None:
+def test_client_works_only_while_open(home: Path) -> None:
     closed = Flow("shop")
     with pytest.raises(Refused, match="this flow is not open"):
         closed.price.total(1)

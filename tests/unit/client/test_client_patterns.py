@@ -4,7 +4,7 @@ from flowctl import Flow, parallel, pipeline
 from flowctl.model.calls.canvas import Pipeline
 
 
-def test_a_row_of_bars_is_one_pipeline_however_it_is_bracketed() -> None:
+def test_pipe_operators_form_one_pipeline_regardless_of_parentheses() -> None:
     flow = Flow("shop", state="sqlite:////nowhere/state.db")
     a, b, c = flow.a.x, flow.b.y, flow.c.z
     for written in (a | b | c, (a | b) | c, a | (b | c), pipeline(a, b) | c):

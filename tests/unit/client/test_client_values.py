@@ -30,14 +30,14 @@ def test_examples_in_the_docs_run() -> None:
 
 
 @given(JSON)
-def test_what_json_carries_comes_back_the_same(value: object) -> None:
+def test_json_values_round_trip(value: object) -> None:
     back = there_and_back(value)
     assert back == value
     assert repr(back) == repr(value)
 
 
 @given(st.binary())
-def test_bytes_come_back_the_same(value: bytes) -> None:
+def test_bytes_round_trip(value: bytes) -> None:
     assert there_and_back(value) == value
     assert there_and_back(bytearray(value)) == value
     assert there_and_back(memoryview(value)) == value
@@ -63,6 +63,6 @@ def _endless() -> list[object]:
         ([{b"k": 1}], "keys must be str"),
     ],
 )
-def test_what_would_not_come_back_is_refused(value: object, complaint: str) -> None:
+def test_values_that_cannot_round_trip_are_rejected(value: object, complaint: str) -> None:
     with pytest.raises(InvalidInput, match=complaint):
         values.payload(value)

@@ -35,7 +35,7 @@ def test_other_delays_are_refused(delay: object) -> None:
         delay_seconds(delay)
 
 
-def test_the_client_takes_them(control: Control) -> None:
+def test_client_accepts_durations(control: Control) -> None:
     stores.apply(control.store, stores.shop())
     with Flow("shop", state=control.settings.state, broker=control.settings.broker) as flow:
         due = datetime.now(UTC) + timedelta(days=365)
@@ -61,7 +61,7 @@ class Report:
         """Run once."""
 
 
-def test_decorators_take_them() -> None:
+def test_decorators_accept_durations() -> None:
     (spec,) = python_flows.recipe(Report).spec.processors
     assert (spec.timeout, spec.retry.backoff) == (120, 0.25)
     hourly, once = (entry.schedule for entry in spec.sockets)

@@ -86,7 +86,7 @@ class Synthetic:
         return max(self.names, key=self.load)
 
 
-def test_the_bottleneck_of_random_flows_is_found_with_the_cpus_it_needs() -> None:
+def test_bottleneck_of_random_flows_is_found_with_its_required_concurrency() -> None:
     right = balanced = 0
     for seed in range(200):
         flow = Synthetic(seed)
@@ -104,7 +104,7 @@ def test_a_flow_that_keeps_up_has_no_bottleneck() -> None:
     assert limiting(stages, []) is None
 
 
-def test_a_processor_without_cpus_limits_whatever_waits_for_it() -> None:
+def test_processor_with_zero_concurrency_and_a_backlog_is_the_bottleneck() -> None:
     stages = [
         ProcessorLoad(name="a", cpus=2, utilisation=1.0, done=10, direct=20),
         ProcessorLoad(name="b", cpus=0, depth=40),
@@ -114,7 +114,7 @@ def test_a_processor_without_cpus_limits_whatever_waits_for_it() -> None:
     assert (found.processor, found.reason, found.cpus) == ("b", "no executor runs, 40 wait", 1)
 
 
-def test_what_works_off_what_waits_is_not_told_to_grow() -> None:
+def test_processor_draining_its_backlog_gets_no_scale_up_advice() -> None:
     stage = ProcessorLoad(name="a", cpus=1, utilisation=0.99, done=5, direct=0.007, depth=1400)
     found = limiting([stage], [])
     assert found is not None
@@ -125,7 +125,7 @@ def test_what_works_off_what_waits_is_not_told_to_grow() -> None:
     assert found.advice == "concurrency 4 would balance it"
 
 
-def test_much_that_waits_for_cpus_with_time_is_not_called_keeping_up() -> None:
+def test_large_backlog_with_idle_executors_is_not_reported_as_keeping_up() -> None:
     stage = ProcessorLoad(name="a", cpus=1, utilisation=0.26, done=0.85, direct=1, depth=726)
     found = limiting([stage, ProcessorLoad(name="b", cpus=1, utilisation=0.1, done=9, depth=3)], [])
     assert found is not None
@@ -134,7 +134,7 @@ def test_much_that_waits_for_cpus_with_time_is_not_called_keeping_up() -> None:
     assert limiting([replace(stage, depth=12)], []) is None
 
 
-def test_what_waits_for_a_rate_limit_is_not_told_to_grow() -> None:
+def test_rate_limited_processor_gets_no_scale_up_advice() -> None:
     stage = ProcessorLoad(name="a", cpus=2, utilisation=0.01, done=1, direct=50, depth=59, rate=1.0)
     found = limiting([stage], [])
     assert found is not None
@@ -146,7 +146,7 @@ def test_what_waits_for_a_rate_limit_is_not_told_to_grow() -> None:
     assert limiting([replace(stage, direct=1, depth=0)], []) is None
 
 
-def test_a_stopped_processor_limits_what_waits_for_it() -> None:
+def test_stopped_processor_with_a_backlog_is_the_bottleneck() -> None:
     found = limiting([ProcessorLoad(name="a", cpus=3, depth=7, serves=False)], [])
     assert found is not None
     assert found.reason == "it takes no calls, 7 wait"
@@ -162,7 +162,7 @@ def test_a_slow_processor_does_not_hide_a_slower_one_behind_it() -> None:
     assert (found.processor, found.cpus) == ("second", 4)
 
 
-def test_a_cycle_settles() -> None:
+def test_cycle_converges() -> None:
     stages = [
         ProcessorLoad(name="a", cpus=1, utilisation=0.95, done=20, direct=10),
         ProcessorLoad(name="b", cpus=1, utilisation=0.1, done=20),
@@ -173,14 +173,14 @@ def test_a_cycle_settles() -> None:
     assert found.processor == "a"
 
 
-def test_what_was_not_measured_is_not_guessed() -> None:
+def test_unmeasured_values_are_not_guessed() -> None:
     assert service_time(ProcessorLoad(name="a", cpus=1)) is None
     assert PlugLive(depth=5).drains_in is None
     assert PlugLive(depth=5, limit=9).fills_in is None
 
 
 @pytest.mark.parametrize("seed", range(50))
-def test_a_queue_is_empty_when_it_was_said(seed: int) -> None:
+def test_queue_is_empty_at_the_predicted_time(seed: int) -> None:
     rng = random.Random(seed)
     depth, arrive, leave = rng.randint(20, 5000), rng.uniform(0, 50), rng.uniform(55, 200)
     noisy = PlugLive(
@@ -192,7 +192,7 @@ def test_a_queue_is_empty_when_it_was_said(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(50))
-def test_a_queue_is_full_when_it_was_said(seed: int) -> None:
+def test_queue_is_full_at_the_predicted_time(seed: int) -> None:
     rng = random.Random(seed)
     depth, arrive, leave = rng.randint(0, 500), rng.uniform(60, 200), rng.uniform(0, 50)
     numbers = PlugLive(depth=depth, in_rate=arrive, out_rate=leave, limit=depth + 4000)

@@ -45,7 +45,7 @@ def test_a_vertex_may_be_a_socket() -> None:
     assert len(found.edges) == 4
 
 
-def test_a_canvas_leads_to_what_it_calls() -> None:
+def test_canvas_has_edges_to_its_steps() -> None:
     recipe = """
 version: 1
 network: sums
@@ -70,7 +70,7 @@ plugs: [tidy.complete -> b.inc]
         read(draw(each, Options(ascii=True, live=True)), overlay(each))
 
 
-def test_around_keeps_what_is_near() -> None:
+def test_around_keeps_nearby_vertices() -> None:
     found = around(graph(*R1), ["score"], 1)
     assert {vertex.name for vertex in found.vertices} == {"merge", "score", "sink_db", "sink_s3"}
     assert len(found.edges) == 3

@@ -7,7 +7,7 @@ from flowctl.graph.picture import Options, draw
 from tests.drawings import R1, graph
 
 
-def test_one_goes_from_a_card_to_its_line_and_on():
+def test_cursor_moves_from_a_card_to_its_edge_and_on():
     of = graph("a>b", "b>c")
     layout = draw(of, Options(orient=Orient.LR)).layout
     line = step(of, layout, Item("a"), Side.RIGHT)
@@ -16,7 +16,7 @@ def test_one_goes_from_a_card_to_its_line_and_on():
     assert step(of, layout, line, Side.LEFT) == Item("a")
 
 
-def test_a_line_that_leads_back_is_walked_as_it_is_seen():
+def test_back_edge_is_followed_in_visual_direction():
     of = graph("a>b", "b>c", "c>a")
     layout = draw(of, Options(orient=Orient.LR)).layout
     back = Item("e2", True)
@@ -25,7 +25,7 @@ def test_a_line_that_leads_back_is_walked_as_it_is_seen():
     assert step(of, layout, back, Side.RIGHT) == Item("c")
 
 
-def test_across_one_goes_to_the_next_line_of_the_same_card():
+def test_sideways_move_selects_the_next_edge_of_the_card():
     of = graph("a>b", "a>c")
     layout = draw(of, Options(orient=Orient.LR)).layout
     lines = sorted(("e0", "e1"), key=lambda name: layout.wires[name].points[0].y)
@@ -42,7 +42,7 @@ def test_every_item_is_found_on_its_own_cells():
         assert at(of, picture, box.x, box.y) == item
 
 
-def test_it_goes_round_and_round():
+def test_cursor_wraps_around():
     order = [Item(name) for name in "abcd"]
     wanted = [Item("b"), Item("d")]
     assert cycle(order, wanted, Item("b"), 1) == Item("d")
@@ -51,7 +51,7 @@ def test_it_goes_round_and_round():
     assert cycle(order, [], Item("a"), 1) is None
 
 
-def test_the_map_holds_every_card_in_the_room_it_has():
+def test_minimap_fits_every_card():
     layout = draw(graph(*[f"a{n}>a{n + 1}" for n in range(60)])).layout
     small = minimap(layout, 20, 5)
     assert len(small.rows) <= 5

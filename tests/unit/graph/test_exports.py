@@ -25,7 +25,7 @@ ODD = Graph(
 )
 
 
-def test_dot_quotes_what_it_must() -> None:
+def test_dot_escapes_special_characters() -> None:
     assert dot(ODD).splitlines() == [
         r'digraph "a \"shop\"" {',
         "  rankdir=LR;",
@@ -37,7 +37,7 @@ def test_dot_quotes_what_it_must() -> None:
     ]
 
 
-def test_graphviz_reads_it() -> None:
+def test_graphviz_parses_the_dot_output() -> None:
     need(shutil.which("dot") is not None, "Graphviz")
     for each in (ODD, graph(*R1)):
         plain = subprocess.run(
@@ -48,7 +48,7 @@ def test_graphviz_reads_it() -> None:
         assert (kinds["node"], kinds["edge"]) == (len(each.vertices), len(each.edges))
 
 
-def test_mermaid_quotes_what_it_must() -> None:
+def test_mermaid_escapes_special_characters() -> None:
     assert mermaid(ODD).splitlines() == [
         "flowchart LR",
         '  v0["end<br>x #62; y"]',
@@ -57,7 +57,7 @@ def test_mermaid_quotes_what_it_must() -> None:
     ]
 
 
-def test_a_document_holds_what_is_measured() -> None:
+def test_document_contains_the_metrics() -> None:
     reference = graph(*R1)
     still, live = document(reference), document(reference, overlay(reference))
     assert "live" not in still["edges"][0]

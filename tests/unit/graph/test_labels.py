@@ -19,7 +19,7 @@ def said(level: Level, **numbers: object) -> str:
     return edge_text(EDGE, overlay, level, label_width(GRAPH, level, live=True))
 
 
-def test_a_line_says_what_there_is_room_for() -> None:
+def test_edge_label_fits_the_available_space() -> None:
     numbers = {"depth": 1204, "in_rate": 340.0, "out_rate": 335.2, "trend": Trend.GROWING}
     assert said(Level.RATE, **numbers) == "335/s"
     assert said(Level.SHORT, **numbers) == "1.2k▲ 335/s"
@@ -27,12 +27,12 @@ def test_a_line_says_what_there_is_room_for() -> None:
     assert said(Level.FULL, limit=5000, **numbers) == "1.2k▲ 340→335/s full 13m11s"
 
 
-def test_a_queue_that_shrinks_says_when_it_is_empty() -> None:
+def test_shrinking_queue_shows_time_until_empty() -> None:
     shown = said(Level.FULL, depth=600, in_rate=1.0, out_rate=11.0, trend=Trend.SHRINKING)
     assert shown == "600▼ 1.0→11/s empty 1m"
 
 
-def test_what_is_not_known_is_a_question_mark() -> None:
+def test_unknown_value_is_a_question_mark() -> None:
     assert said(Level.FULL) == "?= ?→?/s"
 
 
@@ -53,7 +53,7 @@ def test_no_label_is_ever_cut(numbers, level):
     assert plain(shown).isascii()
 
 
-def test_a_still_line_says_its_sockets() -> None:
+def test_static_edge_shows_its_sockets() -> None:
     assert edge_text(EDGE, None, Level.FULL, 20) == "rows>save"
     assert edge_text(EDGE, None, Level.SHORT, 6) == "rows>…"
 
@@ -67,7 +67,7 @@ def test_a_still_line_says_its_sockets() -> None:
         (None, ""),
     ],
 )
-def test_a_card_says_how_its_processor_does(numbers: ProcessorLive | None, line: str) -> None:
+def test_card_shows_the_processor_status(numbers: ProcessorLive | None, line: str) -> None:
     overlay = Overlay(processors={"a": numbers} if numbers else {})
     assert card_text(VERTEX, overlay, Level.FULL) == ["a", line, "x > y"]
 

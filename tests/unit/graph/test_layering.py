@@ -3,19 +3,19 @@
 from flowctl.graph.layering import build_mesh, layers_of, turned
 
 
-def test_the_edge_that_leads_back_to_the_source_is_turned() -> None:
+def test_edge_back_to_the_source_is_reversed() -> None:
     assert turned(3, [(0, 1), (1, 2), (2, 0)], set()) == {2}
 
 
-def test_an_edge_declared_as_closing_a_cycle_is_turned_before_any_other() -> None:
+def test_declared_cycle_edge_is_reversed_first() -> None:
     assert turned(3, [(1, 2), (2, 0), (0, 1)], {1}) == {1}
 
 
-def test_a_declared_cycle_that_is_none_runs_on() -> None:
+def test_declared_cycle_edge_without_a_cycle_is_not_reversed() -> None:
     assert turned(2, [(0, 1)], {0}) == set()
 
 
-def test_two_ways_at_once_turn_one() -> None:
+def test_one_of_two_opposite_edges_is_reversed() -> None:
     assert turned(2, [(0, 1), (1, 0)], set()) == {1}
 
 
@@ -25,7 +25,7 @@ def test_a_long_chain_needs_no_deep_stack() -> None:
     assert layers_of(5001, chain)[-1] == 5000
 
 
-def test_a_source_stands_beside_its_first_reader() -> None:
+def test_source_is_placed_beside_its_first_consumer() -> None:
     assert layers_of(5, [(0, 1), (1, 2), (2, 3), (4, 3)]) == [0, 1, 2, 3, 2]
 
 

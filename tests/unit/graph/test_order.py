@@ -6,19 +6,19 @@ from flowctl.graph.layering import build_mesh
 from flowctl.graph.order import arrange, crossings
 
 
-def test_lines_that_can_run_beside_each_other_do() -> None:
+def test_edges_avoid_unnecessary_crossings() -> None:
     mesh = build_mesh([0, 0, 0, 1, 1, 1], [(0, 5), (1, 4), (2, 3)])
     arrange(mesh, {})
     assert crossings(mesh) == 0
 
 
-def test_what_was_before_keeps_its_order_even_where_lines_cross() -> None:
+def test_previous_order_is_kept_even_if_edges_cross() -> None:
     mesh = build_mesh([0, 0, 1, 1], [(0, 3), (1, 2)])
     arrange(mesh, {0: 0.0, 1: 9.0, 2: 0.0, 3: 9.0})
     assert mesh.layers == [[0, 1], [2, 3]]
 
 
-def test_a_newcomer_finds_its_place_between_the_others() -> None:
+def test_new_vertex_is_placed_between_existing_ones() -> None:
     mesh = build_mesh([0, 0, 1, 1, 1], [(0, 2), (1, 3), (0, 4)])
     arrange(mesh, {0: 0.0, 1: 9.0, 2: 0.0, 3: 9.0})
     assert mesh.layers[1] == [2, 4, 3]

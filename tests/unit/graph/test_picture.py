@@ -61,7 +61,7 @@ def test_the_reference_reads_left_to_right_in_160_columns(live: bool) -> None:
     assert drawing.picture.labels
 
 
-def test_the_reference_in_characters() -> None:
+def test_reference_graph_matches_its_text_snapshot() -> None:
     assert (
         "\n".join(text(draw(graph(*R1), Options(width=60, height=24, level=Level.NONE))))
         == """\
@@ -88,7 +88,7 @@ def test_the_reference_in_characters() -> None:
     )
 
 
-def test_numbers_never_move_anything() -> None:
+def test_metrics_never_change_the_layout() -> None:
     reference = graph(*R1)
     drawing = draw(reference, Options(live=True))
     still, moving = text(drawing), text(drawing, overlay(reference))
@@ -103,7 +103,7 @@ def test_numbers_never_move_anything() -> None:
             assert before == after or (x, y) in slots
 
 
-def test_what_was_drawn_keeps_its_order() -> None:
+def test_redrawing_keeps_the_order() -> None:
     old = draw(graph(*R1)).layout
     new = draw(graph(*R1, "route>enrich_c", "enrich_c>merge"), seed=old.order).layout
     below = sorted(new.boxes, key=lambda name: new.boxes[name].y)
@@ -123,7 +123,7 @@ def test_an_empty_graph_is_an_empty_picture() -> None:
     assert text(draw(graph())) == []
 
 
-def test_a_label_that_is_cut_says_so() -> None:
+def test_truncated_label_is_marked() -> None:
     short = graph("a>b")
     edge = structs.replace(
         short.edges[0], title="a-very-long-name-of-a-plug-that-nobody-would-type"
@@ -141,7 +141,7 @@ def broken(rows: list[str], old: str, new: str) -> list[str]:
     ("old", "new"),
     [("╭", "│"), ("▶", "─"), ("╮", "╯"), ("╰", " "), ("─▶", "─ "), ("─▶", "┄▶"), ("▶", "◀")],
 )
-def test_the_reader_sees_what_is_wrong(old: str, new: str) -> None:
+def test_picture_parser_detects_errors(old: str, new: str) -> None:
     drawing = draw(
         graph("a>b", "a>c", "b>d", "c>d", "a>d"), Options(orient=Orient.LR, level=Level.NONE)
     )

@@ -8,7 +8,7 @@ from flowctl.graph.place import fit, settle
 
 
 @given(st.lists(st.lists(st.integers(-50, 50), min_size=1, max_size=5).map(sorted), max_size=8))
-def test_what_is_fitted_rises_and_stays_within_the_wishes(wishes):
+def test_fitted_positions_increase_and_stay_within_the_targets(wishes):
     found = fit(wishes)
     assert found == sorted(found)
     if wishes:
@@ -37,7 +37,7 @@ def test_cards_keep_their_gap_and_pins_keep_off_the_corners() -> None:
             assert places.enter[segment] + 4 <= places.size[mesh.lower[segment]] - 1
 
 
-def test_a_limit_holds_where_it_can() -> None:
+def test_limit_is_respected_where_possible() -> None:
     pairs = [(0, n) for n in range(1, 6)]
     mesh = build_mesh([0, 1, 1, 1, 1, 1], pairs)
     places = settle(mesh, [3] * 6, [1] * 5, gap=0, limit=15)

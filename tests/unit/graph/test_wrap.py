@@ -28,7 +28,7 @@ GRAPHS = [graph(*R1), graph(*FAN), *(scattered(seed) for seed in range(6))]
 @pytest.mark.parametrize("of", GRAPHS, ids=lambda of: f"{len(of.vertices)}")
 @pytest.mark.parametrize("width", [48, 60, 80, 120])
 @pytest.mark.parametrize("plain", [False, True])
-def test_what_is_folded_is_what_it_was_when_it_is_joined_at_its_letters(of, width, plain):
+def test_wrapped_picture_rejoins_to_the_original(of, width, plain):
     drawing = draw(of, Options(orient=Orient.LR, live=True, level=Level.SHORT, ascii=plain))
     where = cuts(drawing.picture, width)
     assert where is not None
@@ -56,7 +56,7 @@ def join(left: str, right: str) -> str:
 
 @pytest.mark.parametrize("of", GRAPHS, ids=lambda of: f"{len(of.vertices)}")
 @pytest.mark.parametrize("plain", [False, True])
-def test_squeezed_rows_say_the_same(of, plain):
+def test_compressed_rows_have_the_same_content(of, plain):
     drawing = draw(of, Options(orient=Orient.LR, level=Level.NONE, ascii=plain))
     rows = text(drawing)
     glyphs = ASCII if plain else UNICODE
@@ -78,7 +78,7 @@ def test_nothing_is_wider_than_the_terminal(width, live):
         assert any(vertex.name in row for row in shown)
 
 
-def test_what_fits_is_not_folded():
+def test_picture_that_fits_is_not_wrapped():
     several = sheets(graph(*R1), Options(width=60))
     assert len(several) == 1
     assert not several[0].cuts

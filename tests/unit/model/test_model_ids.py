@@ -18,7 +18,7 @@ def test_later_ids_sort_later(monkeypatch: pytest.MonkeyPatch) -> None:
     assert all(is_id(each) for each in made)
 
 
-def test_the_era_comes_round(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_era_wraps_around(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(clock, "era", lambda: 0x123ABCDE)
     assert new_id().startswith("abcde")
     assert is_id(new_id())
@@ -40,7 +40,7 @@ def test_outputs_are_of_the_era_of_their_call_and_the_same_every_time() -> None:
     assert child not in others
 
 
-def test_what_descends_from_a_foreign_id_has_no_era() -> None:
+def test_descendants_of_a_foreign_id_have_no_era() -> None:
     child = child_call_id(CallId("Order №17"), "shop.plug", 0)
     assert is_id(child)
     assert child == child_call_id(CallId("Order №17"), "shop.plug", 0)

@@ -20,7 +20,7 @@ SCALE = Scale(min=0, max=5, queue=100, cooldown=60)
         (Demand(busy=9), 5),
     ],
 )
-def test_need(demand, cpus):
+def test_required_concurrency(demand, cpus):
     assert needed_concurrency(SCALE, demand) == cpus
 
 
@@ -37,7 +37,7 @@ def walk(cpus, *steps):
     return seen
 
 
-def test_from_zero_at_once_and_back_after_the_cool_down():
+def test_scales_from_zero_at_once_and_back_after_the_cooldown():
     assert walk(0, (0, 0), (5, 1), (10, 250), (15, 0), (69, 0), (70.5, 0), (131, 0)) == [
         0,
         1,
@@ -49,7 +49,7 @@ def test_from_zero_at_once_and_back_after_the_cool_down():
     ]
 
 
-def test_scale_in_goes_to_the_most_that_was_needed_lately():
+def test_scale_in_uses_the_recent_peak_demand():
     steps = [(0, 450), (30, 0), (50, 150), (65, 0), (115, 0)]
     assert walk(5, *steps) == [5, 5, 5, 2, 2]
 
@@ -63,6 +63,6 @@ def test_a_new_leader_watches_a_whole_cool_down_first():
     assert walk(4, (1000, 0), (1059, 0), (1060, 0)) == [4, 4, 0]
 
 
-def test_cpus_outside_the_bounds_come_back_into_them():
+def test_concurrency_outside_the_bounds_is_clamped():
     assert walk(9, (0, 9999)) == [5]
     assert walk(9, (0, 0)) == [5]

@@ -46,7 +46,7 @@ def told(moves: Iterable[Move]) -> list[str]:
         (pipeline(pipeline(pipeline())), ["open", "open 0", "open 0.0", "close 0.0", "close 0", "end"]),
     ],
 )  # fmt: skip
-def test_what_a_canvas_begins_with(tree: Node, moves: list[str]) -> None:
+def test_initial_steps_of_a_canvas(tree: Node, moves: list[str]) -> None:
     assert told(enter(tree, (), ONE)) == moves
 
 
@@ -63,7 +63,7 @@ def test_what_a_canvas_begins_with(tree: Node, moves: list[str]) -> None:
         (segment(step(), 2), (7,), ["arrive"]),
     ],
 )
-def test_where_a_result_goes(tree: Node, path: Path, moves: list[str]) -> None:
+def test_result_is_routed_to_the_next_step(tree: Node, path: Path, moves: list[str]) -> None:
     assert told(complete_child(tree, path, ONE)) == moves
 
 
@@ -72,7 +72,7 @@ def test_a_thousand_empty_patterns_in_a_row_need_no_deep_stack() -> None:
     assert moves[-1] == End((), Value(b"[]"))
 
 
-def test_a_list_that_is_full_goes_on() -> None:
+def test_complete_list_is_forwarded() -> None:
     (final,) = complete_list(funnel(step(), step(), final=step("c.list")), (), [b"1", b'"x"'])
     assert isinstance(final, Send)
     assert (final.path, final.value.body) == ((2,), b'[1,"x"]')
@@ -82,7 +82,7 @@ def test_a_list_that_is_full_goes_on() -> None:
     ]
 
 
-def test_a_list_is_cut_as_it_was_written() -> None:
+def test_list_is_split_preserving_its_text() -> None:
     """Numbers that Python would write in another way stay as they are."""
     moves = list(
         enter(segment(step(), 2), (), Value(b'[1.0,1e2, {"a":1} ,12345678901234567890123]'))
@@ -96,13 +96,13 @@ def test_a_list_is_cut_as_it_was_written() -> None:
 
 
 @pytest.mark.parametrize("body", [b"5", b'{"a":1}', b"null", b"nonsense"])
-def test_only_a_list_can_be_cut(body: bytes) -> None:
+def test_only_a_list_can_be_split(body: bytes) -> None:
     (move,) = enter(segment(step(), 2), (), Value(body))
     assert isinstance(move, Break)
     assert move.failure.type == "segment"
 
 
-def test_bound_values_travel_with_what_comes_in() -> None:
+def test_bound_values_are_sent_with_the_input() -> None:
     (_, move) = enter(pipeline(Step(socket="a.x", named='{"k":[1]}')), (), ONE)
     assert isinstance(move, Send)
     assert move.value == Value(b'{"input":1,"args":[],"named":{"k":[1]}}', BOUND)
@@ -111,7 +111,7 @@ def test_bound_values_travel_with_what_comes_in() -> None:
     assert json.loads(move.value.body)["input"] is None
 
 
-def test_what_is_no_json_goes_through_pipelines_but_into_no_list() -> None:
+def test_non_json_values_pass_through_pipelines_but_not_into_lists() -> None:
     picture = Value(b"\x89", "image/png")
     (move,) = complete_child(pipeline(step(), step()), (0,), picture)
     assert isinstance(move, Send)
@@ -135,7 +135,9 @@ def test_what_is_no_json_goes_through_pipelines_but_into_no_list() -> None:
         (parallel(step()), (0,), None),
     ],
 )
-def test_who_takes_a_failure_for_a_value(tree: Node, path: Path, keeper: Path | None) -> None:
+def test_patterns_that_treat_failures_as_values(
+    tree: Node, path: Path, keeper: Path | None
+) -> None:
     (move,) = fail_child(tree, path, BAD)
     if keeper is None:
         assert move == Break(path, BAD)
@@ -145,13 +147,13 @@ def test_who_takes_a_failure_for_a_value(tree: Node, path: Path, keeper: Path | 
     assert json.loads(move.value.body)["message"] == "bad row"
 
 
-def test_a_place_in_words() -> None:
+def test_position_is_described_in_words() -> None:
     tree = pipeline(step(), funnel(step(), segment(step("b.mark"), 3), final=step("c.list")))
     assert describe_path(tree, (1, 1, 4)) == "pipeline[1].funnel[1].segment[4] (b.mark)"
     assert describe_path(tree, (1, 2)) == "pipeline[1].funnel.final (c.list)"
     assert describe_path(tree, ()) == "pipeline"
 
 
-def test_a_step_has_nothing_below_it() -> None:
+def test_step_has_no_children() -> None:
     with pytest.raises(IndexError):
         at(pipeline(step()), (0, 0))

@@ -4,7 +4,7 @@ from flowctl.planning.desired_concurrency import bounded, is_eligible, target_co
 from tests.fleets import agent, processor
 
 
-def test_wanted_follows_request_and_bounds():
+def test_desired_concurrency_follows_request_and_bounds():
     assert target_concurrency(processor(cpus=3)) == 3
     assert target_concurrency(processor(cpus=3, requested=Desired.PAUSED)) == 3
     assert target_concurrency(processor(cpus=3, requested=Desired.STOPPED)) == 0
@@ -13,7 +13,7 @@ def test_wanted_follows_request_and_bounds():
     assert bounded(-1, None) == 0
 
 
-def test_eligible_agents_carry_every_label_and_are_the_host():
+def test_eligible_agents_match_all_labels_and_the_host():
     labelled = agent(labels={"gpu": "yes"})
     assert is_eligible(labelled, processor(labels={"gpu": "yes"}).spec)
     assert not is_eligible(labelled, processor(labels={"gpu": "no"}).spec)

@@ -3,7 +3,7 @@ from flowctl.planning.free_capacity import FreeCapacity
 from tests.fleets import agent, deployment, processor
 
 
-def test_free_cpus_are_those_that_nobody_holds():
+def test_free_slots_are_the_unassigned_ones():
     agents = [
         agent("h1", 4),
         agent("h2", 4, status=AgentStatus.LOST),
@@ -20,7 +20,7 @@ def test_free_cpus_are_those_that_nobody_holds():
     assert [room.free(name) for name in ("h1", "h2", "h3", "h4", "nowhere")] == [1, 0, 0, 0, 0]
 
 
-def test_cpus_are_handed_out_once():
+def test_slots_are_assigned_once():
     room = FreeCapacity([agent("h1", 2), agent("h2", 1)], [])
     spec = processor().spec
     given = [room.take(spec, "BALANCED", 1) for _ in range(4)]
@@ -28,14 +28,14 @@ def test_cpus_are_handed_out_once():
     assert given[3] is None
 
 
-def test_constraints_share_the_same_cpus():
+def test_constraints_share_the_same_slots():
     room = FreeCapacity([agent("h1", 1)], [])
     assert room.take(processor(host="h1").spec, "BALANCED", 1) == ("h1", 1)
     assert room.take(processor().spec, "BALANCED", 1) is None
     assert room.take(processor().spec, "EFFICIENT", 1) is None
 
 
-def test_what_shrinks_is_free_again():
+def test_scaling_down_frees_slots():
     room = FreeCapacity([agent("h1", 2)], [deployment("a.deploy1", "h1", 2)])
     room.give_back("h1", 1)
     room.give_back("nowhere", 1)

@@ -69,7 +69,7 @@ def test_a_broken_deployment_is_the_processors_error():
     assert seen.error == "parse.deploy2 on h1: No module named x"
 
 
-def test_cpus_are_counted_where_they_serve():
+def test_only_serving_concurrency_is_counted():
     deployments = [
         deployment("parse.deploy1", cpus=2),
         deployment("parse.deploy2", cpus=3),
@@ -87,7 +87,7 @@ def test_cpus_are_counted_where_they_serve():
     assert (seen.deployed, seen.running) == (6, 3)
 
 
-def test_settled_means_nothing_is_on_its_way():
+def test_converged_means_no_change_is_pending():
     wanted = processor(cpus=1)
     serving = [worker("parse.deploy1", 1)]
     assert health(wanted, [deployment("parse.deploy1")], serving).is_settled(wanted)

@@ -31,7 +31,7 @@ def built(found: HostFacts, pip: str) -> list[str]:
     return [" ".join(step.run) or f"send {step.send} to {step.to}" for step in steps]
 
 
-def test_a_release_is_made_with_the_pip_that_comes_along() -> None:
+def test_release_is_installed_with_the_bundled_pip() -> None:
     assert built(BARE, "pip.whl") == [
         "mkdir -p /opt/flowctl",
         "python3 -m venv --without-pip /opt/flowctl/r",
@@ -43,21 +43,21 @@ def test_a_release_is_made_with_the_pip_that_comes_along() -> None:
     ]
 
 
-def test_where_none_comes_along_the_host_must_have_one() -> None:
+def test_host_needs_pip_if_none_is_bundled() -> None:
     assert "python3 -m venv /opt/flowctl/r" in built(FULL, "")
     with pytest.raises(Refused, match="cannot make a venv") as refused:
         built(BARE, "")
     assert "apt install python3-venv" in refused.value.remedy
 
 
-def test_an_old_python_is_refused_with_what_to_do() -> None:
+def test_old_python_is_rejected_with_a_remedy() -> None:
     host_install.check_python(BARE)
     with pytest.raises(Refused, match=r"its python3 is 3\.9\.2") as refused:
         host_install.check_python(msgspec.structs.replace(BARE, python=(3, 9, 2)))
     assert "--python" in refused.value.remedy
 
 
-def test_what_is_not_said_stays_as_it_was() -> None:
+def test_unspecified_settings_are_kept() -> None:
     urls = {"state": "s", "broker": "b"}
     before = InstalledConfig(cpus=4, labels=("gpu=yes",), scheduler=True, cluster="c")
     assert host_install.merge_config(before, RequestedOptions(), **urls) == HostConfig(
@@ -68,7 +68,7 @@ def test_what_is_not_said_stays_as_it_was() -> None:
     assert host_install.merge_config(None, RequestedOptions(), **urls) == HostConfig(**urls)
 
 
-def test_an_agent_hears_its_terms_in_its_own_words() -> None:
+def test_daemon_options_become_command_line_flags() -> None:
     assert host_install.options(DaemonOptions()) == ()
     assert host_install.options(DaemonOptions(labels=("a=1", "b=2"))) == (
         "--label",
@@ -79,18 +79,18 @@ def test_an_agent_hears_its_terms_in_its_own_words() -> None:
 
 
 @pytest.mark.parametrize("label", ["gpu", "a=b c", "a=b\nUser=root", "=x", "a=%h"])
-def test_what_is_no_label_never_reaches_a_unit(label: str) -> None:
+def test_invalid_label_never_reaches_a_unit(label: str) -> None:
     with pytest.raises(InvalidInput, match="invalid label"):
         host_install.check_labels([label])
 
 
-def test_start_up_files_may_talk_before_the_answer() -> None:
+def test_shell_startup_output_before_the_response_is_ignored() -> None:
     text = "Welcome to h1!\n" + json.dumps({"cpus": 2}) + "\n"
     assert host_install.answer(text, DaemonOptions) == DaemonOptions(cpus=2)
 
 
 @pytest.mark.parametrize("text", ["", "Welcome to h1!"])
-def test_what_is_no_answer_is_shown(text: str) -> None:
+def test_invalid_response_is_shown(text: str) -> None:
     with pytest.raises(Refused, match="unreadable answer"):
         host_install.answer(text, DaemonOptions)
 
@@ -102,7 +102,7 @@ def probe(place: Path) -> HostFacts:
     return host_install.answer(done.stdout, HostFacts)
 
 
-def test_a_host_says_what_is_there_and_no_password(tmp_path: Path) -> None:
+def test_host_reports_its_state_without_passwords(tmp_path: Path) -> None:
     nothing = probe(tmp_path / "none")
     assert (nothing.release, nothing.order) == ("", None)
     assert nothing.python == sys.version_info[:3]

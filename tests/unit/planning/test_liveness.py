@@ -22,16 +22,16 @@ LIMITS = {"suspect_after": 10, "lost_after": 30}
         (AgentStatus.STOPPED, 99, (), ()),
     ],
 )
-def test_silence_makes_suspect_then_lost(status, silence, suspect, lost):
+def test_missed_heartbeats_make_an_agent_suspect_then_lost(status, silence, suspect, lost):
     verdict = judge([agent(status=status)], {"h1": LastBeat(START, 100)}, 100 + silence, **LIMITS)
     assert (verdict.suspect, verdict.lost) == (suspect, lost)
 
 
-def test_who_was_never_heard_of_gets_the_whole_grace():
+def test_never_seen_agent_gets_the_full_grace_period():
     assert judge([agent()], {}, 1e9, **LIMITS).lost == ()
 
 
-def test_only_a_new_beat_ends_the_silence():
+def test_only_a_new_heartbeat_resets_the_timeout():
     later = START + timedelta(hours=9)
     heard = record_beats({}, [("h1", START), ("h2", START)], 5.0)
     heard = record_beats(heard, [("h1", later), ("h2", START)], 7.0)

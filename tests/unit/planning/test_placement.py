@@ -15,7 +15,7 @@ def brief(steps):
     ]
 
 
-def test_nothing_to_do_is_an_empty_plan():
+def test_satisfied_fleet_gives_an_empty_plan():
     assert plan(fleet()).steps == ()
     settled = fleet([processor(cpus=1)], [agent()], [deployment("parse.deploy1")])
     assert plan(settled).steps == ()
@@ -48,7 +48,7 @@ def test_efficient_opens_no_agent_that_another_constraint_opened_already():
     assert {step.agent for step in result.steps} == {"h2"}
 
 
-def test_growth_resizes_the_deployment_that_is_there():
+def test_scale_up_resizes_the_existing_deployment():
     result = plan(fleet([processor(cpus=3)], [agent()], [deployment("parse.deploy1")]))
     assert brief(result.steps) == [("Resize", "parse.deploy1", "h1", 3)]
 
@@ -112,7 +112,7 @@ def test_paused_processors_keep_their_deployments():
     assert result.steps == ()
 
 
-def test_scale_bounds_clamp_what_is_wanted():
+def test_scale_bounds_clamp_the_desired_concurrency():
     assert plan(fleet([processor(cpus=9, scale=Scale(min=0, max=2))], [agent()])).steps[0].cpus == 2
     assert plan(fleet([processor(cpus=0, scale=Scale(min=1, max=2))], [agent()])).steps[0].cpus == 1
 
@@ -150,14 +150,14 @@ def test_a_draining_agent_is_emptied():
     assert len(plan(fleet([processor(cpus=2)], agents, present)).steps) == 2
 
 
-def test_a_paused_agent_keeps_what_it_has_and_takes_nothing_new():
+def test_paused_agent_keeps_its_deployments_and_gets_no_new_ones():
     paused = agent("h1", requested_status=Desired.PAUSED)
     result = plan(fleet([processor(cpus=2)], [paused], [deployment("parse.deploy1")]))
     assert result.steps == ()
     assert result.unplaced[0].reason == "agent h1 is paused"
 
 
-def test_labels_constrain_and_move_what_no_longer_fits():
+def test_labels_constrain_placement_and_move_mismatched_deployments():
     agents = [agent("h1"), agent("h2", labels={"gpu": "yes", "zone": "b"})]
     wanted = [processor(labels={"gpu": "yes"})]
     assert plan(fleet(wanted, agents)).steps[0].agent == "h2"
@@ -180,20 +180,20 @@ def test_pinned_deployments_count_and_are_left_alone():
     assert brief(grown.steps) == [("Create", "parse.deploy1", "h1", 1)]
 
 
-def test_first_come_first_served_when_cpus_are_short():
+def test_first_come_first_served_when_slots_are_short():
     wanted = [processor("late", cpus=2, age=5), processor("early", cpus=3, age=1)]
     result = plan(fleet(wanted, [agent(cpus=4)]))
     assert [(step.processor, step.cpus) for step in result.steps] == [("early", 3), ("late", 1)]
     assert [(lack.processor, lack.cpus) for lack in result.unplaced] == [("late", 1)]
 
 
-def test_a_claim_that_is_still_leaving_holds_its_cpus():
+def test_retiring_deployment_keeps_its_slots():
     leaving = deployment("old.deploy1", "h1", 3, requested_status=Desired.REMOVED)
     result = plan(fleet([processor("old", cpus=0), processor(cpus=4, age=1)], [agent()], [leaving]))
     assert brief(result.steps) == [("Create", "parse.deploy1", "h1", 1)]
 
 
-def test_an_agent_that_offers_less_than_before_is_relieved_of_the_latest():
+def test_agent_with_reduced_capacity_loses_the_newest_deployments():
     wanted = [processor("early", cpus=2), processor("late", cpus=3, age=9)]
     present = [deployment("early.deploy1", "h1", 2), deployment("late.deploy1", "h1", 3)]
     result = plan(fleet(wanted, [agent("h1", 4), agent("h2", 1)], present))
@@ -213,7 +213,7 @@ def test_shrinking_steps_come_before_growing_ones():
     ]
 
 
-def test_losing_an_agent_moves_only_what_was_on_it():
+def test_losing_an_agent_moves_only_its_deployments():
     agents = [agent(f"h{n}", 4) for n in range(6)]
     start = fleet([processor(f"p{n}", cpus=3, age=n) for n in range(5)], agents)
     start = taken(start, plan(start).steps)

@@ -74,7 +74,7 @@ def test_the_reason_names_the_resource_and_the_agent(
     assert lack.reason == reason
 
 
-def test_what_a_retired_deployment_reserves_is_taken_until_its_worker_has_ended() -> None:
+def test_reservation_of_a_retired_deployment_is_held_until_its_worker_exits() -> None:
     owners = [processor("old", cpus=0, resources=needs(gpu=1)), processor(resources=needs(gpu=1))]
     retired = deployment("old.deploy1", requested_status=Desired.REMOVED)
     snapshot = fleet(owners, [agent("h1", gpus=1)], [retired])

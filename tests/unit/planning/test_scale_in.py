@@ -18,7 +18,7 @@ from tests.fleets import agent, deployment, fleet, processor, worker
         ([("a", 1), ("b", 1)], 9, {"a": 0, "b": 0}),
     ],
 )
-def test_the_rule_in_its_order(claims, overage, changed):
+def test_scale_in_priority_order(claims, overage, changed):
     assert shrink(claims, overage) == changed
 
 

@@ -58,14 +58,14 @@ def test_a_time_in_the_autumn_fold_is_due_once():
     assert dues == [at("2026-10-25T02:30+02:00"), at("2026-10-26T02:30+01:00")]
 
 
-def test_looking_from_within_the_second_pass_of_the_fold_does_not_repeat():
+def test_second_pass_of_the_autumn_fold_does_not_repeat():
     daily = cron("30 2 * * *", timezone="Europe/Berlin")
     second_pass = at("2026-10-25T02:10+01:00")
     assert next_due(daily, second_pass) == at("2026-10-26T02:30+01:00")
     assert times_to_fire(daily, second_pass, second_pass + timedelta(hours=1)) == []
 
 
-def test_every_hour_goes_on_through_both_changes():
+def test_hourly_schedule_continues_through_both_dst_changes():
     hourly = cron("0 * * * *", timezone="Europe/Berlin")
     for day in ("2026-03-28T23:30+00:00", "2026-10-24T22:30+00:00"):
         dues = walk(hourly, at(day), 0.25)
@@ -73,7 +73,7 @@ def test_every_hour_goes_on_through_both_changes():
         assert len(dues) == 6
 
 
-def test_every_keeps_step_with_its_anchor():
+def test_interval_stays_aligned_with_its_anchor():
     tick = Schedule(every=10)
     assert next_due(tick, NOON) == NOON + timedelta(seconds=10)
     assert times_to_fire(tick, NOON, NOON + timedelta(seconds=9.9)) == []
@@ -89,7 +89,7 @@ def test_at_fires_once():
     assert next_due(once, NOON) is None
 
 
-def test_nothing_scheduled_is_never_due():
+def test_empty_schedule_is_never_due():
     assert next_due(Schedule(), NOON) is None
     assert times_to_fire(Schedule(), NOON, NOON + timedelta(days=1)) == []
 
@@ -98,7 +98,7 @@ def test_nothing_scheduled_is_never_due():
     ("policy", "minutes"),
     [(Catchup.SKIP, []), (Catchup.ONCE, [180]), (Catchup.ALL, [60, 120, 180])],
 )
-def test_what_happens_to_due_times_that_nobody_fired(policy, minutes):
+def test_handling_of_missed_due_times(policy, minutes):
     hourly = cron("0 * * * *", catchup=policy)
     now = NOON + timedelta(hours=3, minutes=20)
     assert times_to_fire(hourly, NOON, now) == [
@@ -106,7 +106,7 @@ def test_what_happens_to_due_times_that_nobody_fired(policy, minutes):
     ]
 
 
-def test_skip_still_fires_what_is_due_just_now():
+def test_skip_still_fires_a_current_due_time():
     hourly = cron("0 * * * *", catchup=Catchup.SKIP)
     just = NOON + timedelta(hours=1)
     assert times_to_fire(hourly, NOON, just + timedelta(seconds=12)) == [just]
@@ -124,18 +124,18 @@ def test_skip_still_fires_what_is_due_just_now():
     ],
     ids=["yearly", "monthly", "leap-day", "minutes-of-january", "every", "at"],
 )
-def test_once_makes_up_for_the_latest_however_long_ago(schedule, due):
+def test_once_catches_up_the_latest_time_however_old(schedule, due):
     start = datetime(2024, 1, 7, tzinfo=UTC)
     assert times_to_fire(schedule, start, NOON) == [at(due)]
     assert times_to_fire(schedule, at(due), NOON) == []
 
 
-def test_all_makes_up_for_all():
+def test_all_catches_up_every_missed_time():
     start = datetime(2024, 6, 1, tzinfo=UTC)
     assert len(times_to_fire(cron("0 0 1 1 *", catchup=Catchup.ALL), start, NOON)) == 2
 
 
-def test_a_long_absence_of_a_fast_schedule_is_looked_through_in_few_steps(monkeypatch):
+def test_long_outage_of_a_fast_schedule_is_scanned_in_few_steps(monkeypatch):
     steps = itertools.count()
 
     class Counted(schedule_module.CronSim):
@@ -150,7 +150,7 @@ def test_a_long_absence_of_a_fast_schedule_is_looked_through_in_few_steps(monkey
     assert next(steps) < 10
 
 
-def test_what_is_left_out_is_known():
+def test_skipped_times_are_reported():
     hourly = cron("0 * * * *")
     now = NOON + timedelta(hours=4, minutes=1)
     first, third, last = (NOON + timedelta(hours=hour) for hour in (1, 3, 4))
@@ -162,7 +162,7 @@ def test_what_is_left_out_is_known():
     assert every_second == MissedTimes(NOON + timedelta(seconds=1), now, AT_ONCE)
 
 
-def test_one_look_is_bounded_and_the_next_goes_on():
+def test_each_scan_is_bounded_and_the_next_continues():
     every = Schedule(every=1, catchup=Catchup.ALL)
     now = NOON + timedelta(seconds=AT_ONCE + 5)
     first = times_to_fire(every, NOON, now)
@@ -179,6 +179,6 @@ def test_one_look_is_bounded_and_the_next_goes_on():
         Schedule(at="tomorrow"),
     ],
 )
-def test_what_cannot_be_read_is_refused(bad):
+def test_unparsable_schedule_is_rejected(bad):
     with pytest.raises(InvalidInput):
         next_due(bad, NOON)

@@ -33,6 +33,6 @@ def test_the_reason_names_what_is_missing(spec, agents, reason):
     assert [lack.reason for lack in plan(fleet([processor(**spec)], agents)).unplaced] == [reason]
 
 
-def test_what_is_there_already_is_not_counted_again():
+def test_existing_deployments_are_not_counted_twice():
     result = plan(fleet([processor(cpus=3)], [agent("h1", 2)], [deployment("parse.deploy1")]))
     assert result.unplaced[0].reason == "needs 2 more slots, 1 free on 1 agent"

@@ -59,7 +59,7 @@ def test_decimal_commas_stay_in_their_column() -> None:
     assert rows(text) == [{"name": "red", "price": "2,5"}, {"name": "blue", "price": "3,75"}]
 
 
-def test_a_single_column_is_no_title() -> None:
+def test_single_column_is_not_taken_for_a_title() -> None:
     assert rows("id\n1\n2\n") == [{"id": "1"}, {"id": "2"}]
     assert rows('id\n1,\n""\n"2;x"\n') == [{"id": "1"}, {"id": ""}, {"id": "2;x"}]
     assert rows("note\na; b\nc\nd\n") == [{"note": "a; b"}, {"note": "c"}, {"note": "d"}]
@@ -109,7 +109,7 @@ def test_the_encoding_is_that_of_the_mark_or_the_declared_one(encoding: str, cha
     ],
     ids=lambda text: ascii(text)[:30],
 )
-def test_what_would_lose_a_cell_is_refused_before_the_first_row(text: str, message: str) -> None:
+def test_lossy_input_is_rejected_before_the_first_row(text: str, message: str) -> None:
     with pytest.raises(ValueError, match=f"^a.csv:{message}"):
         next(tables.read(text, "a.csv"))
 
@@ -118,7 +118,7 @@ def test_what_would_lose_a_cell_is_refused_before_the_first_row(text: str, messa
     ("content", "kind"),
     [(gzip.compress(b"a,b", mtime=0), "gzip"), (b"PK\x03\x04\x14\0\xa4", "workbook")],
 )
-def test_packed_files_are_not_taken_for_a_code_page(content: bytes, kind: str) -> None:
+def test_compressed_files_are_not_mistaken_for_a_code_page(content: bytes, kind: str) -> None:
     with pytest.raises(charsets.Undecodable, match=kind):
         charsets.decode(content, "a.csv")
     with pytest.raises(charsets.Undecodable, match=kind):

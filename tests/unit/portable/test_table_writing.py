@@ -20,7 +20,7 @@ def cell(value: object) -> str:
 
 
 @pytest.mark.parametrize("start", ["=", "+", "-", "@", "\t", "\r", "\n"])
-def test_a_text_is_no_formula(start: str) -> None:
+def test_text_is_not_written_as_a_formula(start: str) -> None:
     text = start + 'HYPERLINK("http://x","a,b")'
     assert cell(text) == f"'{text}"
     assert cell(f"a{text}") == f"a{text}"
@@ -37,11 +37,11 @@ def test_a_text_is_no_formula(start: str) -> None:
         ({"a": ["=1"]}, '{"a":["=1"]}'),
     ],
 )
-def test_other_values_stay_what_they_are(value: object, text: str) -> None:
+def test_other_values_are_unchanged(value: object, text: str) -> None:
     assert cell(value) == text
 
 
-def test_texts_come_back_whole() -> None:
+def test_texts_round_trip() -> None:
     for text in ('a "quoted" word', "two\r\nlines", "one, two", " spaces ", "\u20ac\U0001f600"):
         assert cell(text) == text
 
@@ -51,7 +51,7 @@ def test_lines_end_as_the_standard_says() -> None:
     assert tables.rows([{"a": "x,y"}, {"b": 2}], ["a", "b"]) == '"x,y",\r\n,2\r\n'
 
 
-def test_a_header_is_no_formula() -> None:
+def test_header_is_not_written_as_a_formula() -> None:
     assert tables.header(["=1+1", "a"]) == "\ufeff'=1+1,a\r\n"
 
 
@@ -59,7 +59,7 @@ TEXTS = st.text('ab1 ,;|\t"\r\n=', min_size=1).filter(str.strip)
 
 
 @given(st.lists(TEXTS, min_size=1, max_size=3, unique=True), st.sampled_from(",;\t"), st.data())
-def test_what_is_written_is_read_again(keys: list[str], mark: str, data: st.DataObject) -> None:
+def test_tables_round_trip(keys: list[str], mark: str, data: st.DataObject) -> None:
     items = data.draw(st.lists(st.fixed_dictionaries(dict.fromkeys(keys, TEXTS)), min_size=1))
     text = tables.continuation(items, tables.Layout(mark, []), protect=False)
     assert list(tables.read(text, "a.csv")) == items

@@ -19,22 +19,24 @@ from flowctl.recipe.syntax.diagnostics import Notes
         (Scale(min=0, max=1), 0, 1),
     ],
 )
-def test_cpus_follow_scale_and_placements(scale: Scale | None, pinned: int, cpus: int) -> None:
+def test_concurrency_follows_scale_and_placements(
+    scale: Scale | None, pinned: int, cpus: int
+) -> None:
     assert default_cpus(scale, pinned) == cpus
 
 
-def test_modules_and_tasks_are_called_like_what_holds_them() -> None:
+def test_modules_and_tasks_default_to_the_name_of_their_parent() -> None:
     assert default_module("my-code") == "my_code"
     assert default_task("my-task") == "my_task"
 
 
-def test_plugs_remember_where_they_stood_when_others_could_not_be_read() -> None:
+def test_plugs_keep_their_index_when_others_are_invalid() -> None:
     plugs = (None, {"from": "a.x"}, {"from": "a.x", "to": "b.y"})
     built = build({"network": "n", "plugs": plugs}, "", Notes())
     assert built.plug_paths == ("plugs[2]",)
 
 
-def test_a_payload_without_a_time_is_told() -> None:
+def test_payload_without_a_time_is_reported() -> None:
     notes = Notes()
     source = {"command": ("cat",)}
     sockets = {"x": {"payload": "1", "catchup": "all"}}

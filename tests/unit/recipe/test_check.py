@@ -32,11 +32,11 @@ def problems(rest: str, tail: str = "") -> list[str]:
         ),
     ],
 )
-def test_numbers_that_contradict_each_other_are_told(rest: str, problem: str) -> None:
+def test_contradictory_numbers_are_reported(rest: str, problem: str) -> None:
     assert problems(rest) == [problem]
 
 
-def test_what_follows_from_another_mistake_is_kept_back() -> None:
+def test_follow_on_errors_are_suppressed() -> None:
     assert problems("scale: {min: 1, max: many}, cpus: 3") == [
         'processors.a.scale.max: expected a whole number, 1 or more, found "many"'
     ]
@@ -54,18 +54,18 @@ def test_what_follows_from_another_mistake_is_kept_back() -> None:
         ("{d: {processor: a, agent: y}}", "deployments.d.agent: a may run on x only"),
     ],
 )
-def test_placements_that_cannot_be_are_told(tail: str, problem: str) -> None:
+def test_invalid_placements_are_reported(tail: str, problem: str) -> None:
     assert problem in problems("cpus: 2, host: x", f"deployments: {tail}")
 
 
-def test_a_socket_whose_name_is_no_function_needs_a_task() -> None:
+def test_socket_whose_name_is_not_a_function_name_needs_a_task() -> None:
     text = "network: n\nprocessors: {a: {source: {path: /x, module: m}, sockets: {in: }}}"
     with pytest.raises(RecipeError) as caught:
         parse(text)
     assert caught.value.problems[0].path == "processors.a.sockets.in.task"
 
 
-def test_an_empty_command_is_told() -> None:
+def test_empty_command_is_reported() -> None:
     with pytest.raises(RecipeError) as caught:
         parse("network: n\nprocessors: {a: {source: {command: []}}}")
     assert caught.value.problems[0].message == "the command is empty"

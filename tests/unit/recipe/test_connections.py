@@ -98,7 +98,7 @@ processors:
     assert arguments[:3] == ["", "total", "rate"]
 
 
-def test_what_follows_a_generator_can_be_gathered() -> None:
+def test_generator_output_can_be_gathered() -> None:
     network = parse("""
 network: n
 processors:

@@ -6,7 +6,7 @@ from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.recipe.syntax.document import Position
 
 
-def test_a_path_without_a_place_takes_that_of_what_holds_it() -> None:
+def test_path_without_a_location_uses_that_of_its_parent() -> None:
     notes = Notes()
     notes.mark("plugs[2]", Position(7, 3))
     notes.add("plugs[2].to", "wrong")
@@ -21,14 +21,14 @@ def test_problems_come_in_the_order_of_the_text_and_once() -> None:
     assert [p.line for p in notes.sorted()] == [1, 3]
 
 
-def test_the_nearest_name_is_offered_else_what_there_is() -> None:
+def test_nearest_name_is_suggested_or_else_all_names() -> None:
     notes = Notes()
     assert notes.hint("cpu", ["cpus", "scale"]) == 'did you mean "cpus"?'
     assert notes.hint("zzz", ["cpus", "scale"]) == "known: cpus, scale"
     assert notes.hint("zzz", [str(n) for n in range(99)]) == ""
 
 
-def test_a_very_wrong_recipe_gets_no_offers_and_an_end() -> None:
+def test_very_invalid_recipe_gets_no_suggestions_and_limited_errors() -> None:
     notes = Notes()
     for _ in range(1001):
         notes.add("x", "wrong", place=Position(1, 1))
@@ -36,7 +36,7 @@ def test_a_very_wrong_recipe_gets_no_offers_and_an_end() -> None:
     assert notes.sorted()[-1].message == "and 1 more problems"
 
 
-def test_complaints_below_a_path_count_for_it() -> None:
+def test_errors_below_a_path_count_for_that_path() -> None:
     notes = Notes()
     notes.add("a.scale.max", "wrong")
     assert notes.has("a.scale")

@@ -37,12 +37,12 @@ def with_parse(**fields: object) -> NetworkSpec:
     return structs.replace(SHOP, processors=(structs.replace(PARSE, **fields), STORE))
 
 
-def test_nothing_differs_from_itself() -> None:
+def test_diff_of_identical_networks_is_empty() -> None:
     assert diff(SHOP, SHOP) == Changes(network="shop", new=False)
     assert diff(SHOP, SHOP).is_empty
 
 
-def test_a_new_network_is_made_from_the_ground_up() -> None:
+def test_new_network_is_created_in_dependency_order() -> None:
     changes = diff(None, SHOP)
     assert changes.new
     assert lines(changes) == [
@@ -56,7 +56,7 @@ def test_a_new_network_is_made_from_the_ground_up() -> None:
     assert changes.summary() == {"add": 6, "update": 0, "remove": 0, "restart": 0}
 
 
-def test_what_hangs_on_others_goes_first() -> None:
+def test_dependent_objects_are_removed_first() -> None:
     deployment = DeploymentSpec(name="d", processor="store", agent="a", cpus=1)
     old = structs.replace(SHOP, deployments=(deployment,))
     assert lines(diff(old, NetworkSpec(name="shop", processors=(PARSE,)))) == [
@@ -67,7 +67,7 @@ def test_what_hangs_on_others_goes_first() -> None:
     ]
 
 
-def test_more_cpus_restart_nothing() -> None:
+def test_scaling_up_restarts_nothing() -> None:
     changes = diff(SHOP, with_parse(cpus=4, timeout=3.0, env={}))
     assert lines(changes) == ["update processor parse cpus,timeout"]
 

@@ -35,12 +35,12 @@ HERE = Position(1, 1)
         ("٣", "٣"),
     ],
 )
-def test_words_mean_what_they_mean_in_json(word: str, value: object) -> None:
+def test_scalars_have_json_semantics(word: str, value: object) -> None:
     found = resolve(word)
     assert (type(found), found) == (type(value), value)
 
 
-def test_nodes_say_what_they_are() -> None:
+def test_nodes_describe_their_type() -> None:
     assert name_of(Scalar(HERE, "x", "x")) == '"x"'
     assert name_of(Scalar(HERE, "~", None)) == "nothing"
     assert name_of(Scalar(HERE, "x" * 99, "x" * 99)) == f'"{"x" * 57}..."'

@@ -94,7 +94,7 @@ def test_different_settings_of_one_processor_are_merged_and_undone() -> None:
     assert drafted.stepped_back(merged).spec == scaled(shop(), "parse", 9)
 
 
-def test_concurrency_that_follows_the_load_is_no_conflict() -> None:
+def test_autoscaled_concurrency_is_not_a_conflict() -> None:
     network = described(shop(), "parse", "", scale=Scale(min=1, max=10))
     draft = drafted.begin(network, 3)
     higher = drafted.edited(draft, scaled(network, "parse", 3), "scale parse")
@@ -106,7 +106,7 @@ def test_concurrency_that_follows_the_load_is_no_conflict() -> None:
     assert [processor.name for processor in merged.spec.processors] == ["store"]
 
 
-def test_what_another_user_changed_is_not_deleted() -> None:
+def test_object_changed_by_another_user_is_not_deleted() -> None:
     draft = drafted.begin(shop(), 3)
     without = replace(shop(), processors=shop().processors[1:], plugs=())
     draft = drafted.edited(draft, without, "delete parse")

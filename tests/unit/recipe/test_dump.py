@@ -88,7 +88,7 @@ def test_payloads_keep_their_types(payload: str) -> None:
     assert parse(dump(spec)) == spec
 
 
-def test_code_with_tabs_and_trailing_blanks_is_kept_to_the_letter() -> None:
+def test_code_with_tabs_and_trailing_blanks_is_kept_verbatim() -> None:
     code = "def f():\n\treturn 1  \n\n\n"
     source = Source(kind=SourceKind.CODE, code=code, module="p")
     spec = NetworkSpec(name="n", processors=(ProcessorSpec(name="p", source=source),))
@@ -111,7 +111,7 @@ def test_words_with_blanks_make_a_command_a_list() -> None:
     assert parse(dump(spec)) == spec
 
 
-def test_as_json_it_means_the_same() -> None:
+def test_json_dump_is_equivalent() -> None:
     recipe = """
     version: 1
     network: n

@@ -61,7 +61,7 @@ def problems(plugs: str, *others: str, shop: str = SHOP) -> list[str]:
     return [f"{item.line}: {item.message} ({item.remedy})" for item in caught.value.problems]
 
 
-def test_a_recipe_is_written_as_it_was_read() -> None:
+def test_recipe_round_trips() -> None:
     text = "  pay: {network: billing, open_sockets: {back: till.refund}, description: Pays.}\n"
     spec = parse(SHOP.replace("  pay: {network: billing}\n", text) + PLUGS)
     assert parse(dump(spec)) == spec

@@ -44,7 +44,7 @@ ONE = Step(socket="a.x")
 @example(_chain(_chain(ONE, ONE), ONE))
 @example(_chain(ONE, _chain(_chain(ONE, ONE), ONE)))
 @example(_chain(_chain(_chain(ONE, ONE), ONE), ONE))
-def test_what_is_written_reads_as_the_same(node: Node) -> None:
+def test_expressions_round_trip(node: Node) -> None:
     assert read(write(node)) == node
 
 
@@ -64,7 +64,7 @@ def test_what_is_written_reads_as_the_same(node: Node) -> None:
         ),
     ],
 )
-def test_ways_to_write_the_same(text: str, same: str) -> None:
+def test_equivalent_spellings(text: str, same: str) -> None:
     assert write(read(text)) == same
 
 
@@ -92,7 +92,7 @@ def test_ways_to_write_the_same(text: str, same: str) -> None:
         ("a.x | " * 20_000 + "a.x", "too long"),
     ],
 )
-def test_what_is_no_canvas(text: str, said: str) -> None:
+def test_invalid_canvas_expressions(text: str, said: str) -> None:
     with pytest.raises(InvalidInput, match=re.escape(said)):
         read(text)
 

@@ -118,6 +118,6 @@ def test_an_invalid_text_is_refused(field: str, text: str, message: str) -> None
     assert message in " ".join(map(str, caught.value.problems))
 
 
-def test_what_does_not_exist_has_no_fields() -> None:
+def test_missing_object_has_no_fields() -> None:
     assert fields(NETWORK, "processor", "none") == ()
     assert fields(NETWORK, "plug", "none") == ()

@@ -65,7 +65,7 @@ def kinds(name: str, cls: str = "") -> list[tuple[str, str, bool]]:
     return [(a.name, a.kind, a.has_default) for a in found.arguments]
 
 
-def test_every_kind_of_parameter_is_told_apart() -> None:
+def test_all_parameter_kinds_are_distinguished() -> None:
     assert kinds("whole") == [
         ("first", "POSITIONAL_ONLY", False),
         ("second", "POSITIONAL_OR_KEYWORD", False),
@@ -100,7 +100,7 @@ def test_the_text_of_a_function_holds_its_decorators() -> None:
     assert found.takes("whatever")
 
 
-def test_docs_and_natures_are_told() -> None:
+def test_docstring_async_and_generator_flags_are_reported() -> None:
     module = functions(CODE)
     whole, stream, nested = (module.find(name) for name in ("whole", "stream", "nested"))
     assert whole and stream and nested  # noqa: PT018
@@ -116,7 +116,7 @@ def test_functions_in_branches_are_found_and_the_last_one_wins() -> None:
     assert not module.find("inner")
 
 
-def test_other_names_are_known_but_not_judged() -> None:
+def test_other_names_are_known_but_not_validated() -> None:
     module = functions("import json\nfrom math import floor as down\na, (b, *c) = 1, (2, 3)\n")
     assert module.others == {"json", "down", "a", "b", "c"}
     assert module.may_have("down")
@@ -150,17 +150,17 @@ def test_classes_are_found() -> None:
 
 
 @pytest.mark.parametrize("code", ["def f(:", "(" * 5000, "x = '\0'", "-" * 100_000 + "1"])
-def test_a_text_that_is_not_python_is_told(code: str) -> None:
+def test_invalid_python_is_reported(code: str) -> None:
     with pytest.raises(SyntaxProblem) as caught:
         functions(code)
     assert caught.value.reason
 
 
-def test_strange_escapes_are_no_warning() -> None:
+def test_invalid_escapes_give_no_warning() -> None:
     assert functions("def f(): return '\\d'").find("f")
 
 
-def test_pages_and_line_ends_of_other_systems_do_not_shift_the_text_of_functions() -> None:
+def test_form_feeds_and_foreign_line_endings_do_not_shift_function_text() -> None:
     text = "import os\n\f\ndef one():\r\n    return 1\r\n\rdef two(): return '\u2028'\n"
     assert [function.source for function in functions(text).functions] == [
         "def one():\r\n    return 1\r\n",

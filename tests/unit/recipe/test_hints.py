@@ -18,7 +18,7 @@ for title, name, _ in hints._keys(RECIPE, ""):
 
 
 @pytest.mark.parametrize("title", hints._WORDS)
-def test_every_answer_is_a_key_and_no_word_is(title: str) -> None:
+def test_every_hint_target_is_a_key_and_no_hint_source_is(title: str) -> None:
     answers = {re.match(r"\w+", answer)[0] for answer in hints._WORDS[title]}  # type: ignore[index]
     assert answers <= KEYS[title] | KEYS[RECIPE.title]
     assert not hints._MEANT[title].keys() & KEYS[title]
@@ -37,5 +37,5 @@ def test_every_answer_is_a_key_and_no_word_is(title: str) -> None:
         (keys(SocketSpec)[1].kind.long, "nonsense", ""),
     ],
 )
-def test_a_word_is_answered_by_its_meaning(record: hints.Record, word: str, answer: str) -> None:
+def test_synonym_suggests_its_key(record: hints.Record, word: str, answer: str) -> None:
     assert meaning_of(record, word) == answer

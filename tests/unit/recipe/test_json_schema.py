@@ -18,7 +18,7 @@ CLOSED = f"http://127.0.0.1:{free_port()}"
 """An address of this test at which nothing answers."""
 
 
-def test_every_violation_is_told_with_its_place() -> None:
+def test_every_violation_is_reported_with_its_location() -> None:
     contract = Contract(json.dumps(ROW))
     assert contract.violations({"id": 10**40, "a/b": [0]}) == []
     found = contract.violations({"id": "x", "a/b": [1, -1], "more": 1}, "row")
@@ -37,7 +37,7 @@ def test_every_violation_is_told_with_its_place() -> None:
         ([], "a schema is a mapping"),
     ],
 )
-def test_what_would_be_fetched_or_cannot_be_read_is_refused(schema: object, said: str) -> None:
+def test_remote_or_invalid_schemas_are_rejected(schema: object, said: str) -> None:
     assert said in schema_problem(json.dumps(schema))
 
 

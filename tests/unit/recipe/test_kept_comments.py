@@ -62,7 +62,7 @@ plugs:
 """
 
 
-def test_comments_are_written_beside_what_they_explain() -> None:
+def test_comments_are_written_beside_their_object() -> None:
     found = with_comments(parse(RECIPE), RECIPE)
     assert dump(found) == WRITTEN
     assert with_comments(parse(WRITTEN), WRITTEN) == found

@@ -19,7 +19,7 @@ PAIR = Record(
 )
 
 
-def test_a_record_closes_itself_to_other_keys() -> None:
+def test_record_rejects_additional_keys() -> None:
     assert describe(PAIR) == {
         "title": "a pair",
         "type": "object",
@@ -39,6 +39,6 @@ def test_forms_and_variants_are_alternatives() -> None:
     assert len(describe(Variants("which", (("left", PAIR),)))["oneOf"]) == 1
 
 
-def test_lists_and_maps_describe_what_they_hold() -> None:
+def test_lists_and_maps_describe_their_items() -> None:
     assert describe(ListOf(scalars.BOOLEAN))["items"]["type"] == "boolean"
     assert describe(MapOf(scalars.NAMED, Anything()))["propertyNames"]["pattern"]

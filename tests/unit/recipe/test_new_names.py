@@ -36,7 +36,7 @@ def test_all_references_follow() -> None:
         assert changed == wanted
 
 
-def test_a_name_and_back_changes_nothing() -> None:
+def test_renaming_and_renaming_back_changes_nothing() -> None:
     flow = parse(FLOW)
     assert renamed_network(renamed_network(flow, "price", "cost"), "cost", "price") == flow
 

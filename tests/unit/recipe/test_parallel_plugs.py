@@ -9,7 +9,7 @@ from flowctl.recipe.load.parse import parse
 from tests.unit.recipe.test_wiring import complaints, edge, network
 
 
-def test_plugs_with_separate_names_are_no_duplicates() -> None:
+def test_plugs_with_separate_names_are_not_duplicates() -> None:
     assert complaints(network(edge("ab", name="warm"), edge("ab", name="cold"))) == []
 
 

@@ -91,19 +91,19 @@ def test_sockets_have_a_short_and_a_long_form(shop: NetworkSpec) -> None:
     assert pair.queue == QueueLimits(ttl=3600.0, max_length=10)
 
 
-def test_cpus_begin_within_the_scale(shop: NetworkSpec) -> None:
+def test_initial_concurrency_is_within_the_scale(shop: NetworkSpec) -> None:
     assert shop.processors[0].scale == Scale(min=2, max=8, queue=500)
     assert shop.processors[0].cpus == 2
 
 
-def test_auto_takes_the_cpus_of_the_machine_and_keeps_to_the_scale() -> None:
+def test_auto_uses_the_core_count_within_the_scale() -> None:
     text = "network: n\nprocessors: {a: {source: {command: cat}, cpus: auto, scale: {max: 3}}}"
     assert parse(text, auto_cpus=2).processors[0].cpus == 2
     assert parse(text, auto_cpus=64).processors[0].cpus == 3
     assert parse(text.replace("{max: 3}", ""), auto_cpus=64).processors[0].cpus == 64
 
 
-def test_relative_folders_lie_beside_the_recipe(shop: NetworkSpec) -> None:
+def test_relative_folders_resolve_against_the_recipe(shop: NetworkSpec) -> None:
     assert shop.processors[0].source.path == "/flows/lib"
 
 
@@ -129,7 +129,7 @@ def test_rates_and_joins_have_a_long_form() -> None:
     assert found.retry == Retry(max=2)
 
 
-def test_inline_code_is_called_like_its_processor() -> None:
+def test_inline_code_is_named_after_its_processor() -> None:
     text = "network: n\nprocessors: {my-code: {source: {code: 'def f(): ...'}, sockets: {f: }}}"
     assert parse(text).processors[0].source.module == "my_code"
 
@@ -161,7 +161,7 @@ def test_agents_may_be_called_nodes_and_deployments_may_name_hosts() -> None:
     assert found.processors[0].cpus == 4
 
 
-def test_words_of_yaml_1_1_are_just_words() -> None:
+def test_yaml_1_1_keywords_are_plain_strings() -> None:
     notes = Notes()
     node = compose("{on: no, y: 010, z: 1:30, d: 2027-01-31, f: 1e3, q: '1', n: ~}", notes)
     assert isinstance(node, MappingNode)
@@ -173,7 +173,7 @@ def test_words_of_yaml_1_1_are_just_words() -> None:
     }  # fmt: skip
 
 
-def test_aliases_and_merges_are_taken_in() -> None:
+def test_aliases_and_merges_are_resolved() -> None:
     node = compose("{a: &a {x: 1, y: 2}, b: {<<: *a, y: 3}, c: [*a, *a]}", Notes())
     assert isinstance(node, MappingNode)
     merged, twice = node.entries[1].value, node.entries[2].value
@@ -184,13 +184,13 @@ def test_aliases_and_merges_are_taken_in() -> None:
     assert twice.size == 1 + 2 * 5
 
 
-def test_a_key_that_stands_twice_is_told_with_the_place_of_the_first() -> None:
+def test_duplicate_key_is_reported_with_the_first_location() -> None:
     assert problems("network: a\nprocessors: {}\nnetwork: b") == [
         '3:1: network: duplicate key "network" (the first is in line 1)'
     ]
 
 
-def test_a_byte_order_mark_is_no_part_of_the_recipe() -> None:
+def test_byte_order_mark_is_ignored() -> None:
     assert parse("\ufeffnetwork: a").name == "a"
     assert parse("\ufeffnetwork: a".encode()).name == "a"
 
@@ -227,19 +227,19 @@ TOO_MUCH = {
 
 
 @pytest.mark.parametrize("name", TOO_MUCH)
-def test_what_would_grow_without_end_is_refused_with_a_sentence(name: str) -> None:
+def test_unbounded_expansion_is_rejected_with_a_clear_message(name: str) -> None:
     text, sentence = TOO_MUCH[name]
     (problem,) = problems(text)
     assert re.search(sentence, problem)
 
 
-def test_a_flood_of_problems_is_cut_short() -> None:
+def test_error_count_is_limited() -> None:
     found = problems("network: a\nplugs:\n" + "- x\n" * 3000)
     assert len(found) == 1001
     assert found[-1] == "and 2,000 more problems"
 
 
-def test_complaints_name_their_source() -> None:
+def test_errors_name_their_source() -> None:
     with pytest.raises(RecipeError, match=r"shop.yaml: 2 problems"):
         parse("netwerk: a", source="shop.yaml")
 

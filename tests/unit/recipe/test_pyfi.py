@@ -142,7 +142,7 @@ def test_plugs_keep_the_names_that_the_code_writes_to() -> None:
     assert "# - {from: oven.burnt, to: oven.pair, name: old} (disabled)\n" in text
 
 
-def test_what_has_no_equivalent_is_reported_with_its_line() -> None:
+def test_unsupported_setting_is_reported_with_its_line() -> None:
     _, _, remarks = recipe(BAKERY)
     found = {int(remark.partition(":")[0]): remark for remark in remarks}
     assert found.keys() == {
@@ -201,7 +201,7 @@ def test_names_that_recipes_do_not_allow_are_changed() -> None:
 
 
 @pytest.mark.parametrize("empty", ["", " {}", " null"])
-def test_empty_sections_mean_nothing(empty: str) -> None:
+def test_empty_sections_are_ignored(empty: str) -> None:
     names = ("queues", "nodes", "deployments", "plugs", "scheduler")
     lines = [f"  {name}:{empty}" for name in names]
     text = "\n".join(["network:", "  name: calm", *lines, "work:", f"executions:{empty}"])

@@ -21,11 +21,11 @@ def outcome(kind: Kind, text: str) -> tuple[Any, list[str]]:
     return found.get("k"), [f"{p.path}: {p.message}" for p in notes.problems]
 
 
-def test_a_record_holds_the_keys_that_are_there() -> None:
+def test_record_contains_the_given_keys() -> None:
     assert outcome(PAIR, "{left: 1}") == ({"left": 1}, [])
 
 
-def test_a_record_tells_what_is_missing_unknown_and_wrong() -> None:
+def test_record_reports_missing_unknown_and_invalid_keys() -> None:
     assert outcome(PAIR, "{rihgt: 1, right: [2]}") == (
         {},
         [
@@ -36,7 +36,7 @@ def test_a_record_tells_what_is_missing_unknown_and_wrong() -> None:
     )
 
 
-def test_a_list_keeps_the_places_of_what_it_cannot_read() -> None:
+def test_list_keeps_the_positions_of_invalid_items() -> None:
     assert outcome(ListOf(scalars.whole(0)), "[1, x, 3]") == (
         (1, None, 3),
         ['k[1]: expected a whole number, 0 or more, found "x"'],
@@ -71,6 +71,6 @@ def test_anything_is_kept_as_json() -> None:
     assert outcome(Anything(), "~")[0] == "null"
 
 
-def test_nothing_is_as_if_it_were_not_written() -> None:
+def test_null_is_treated_as_omitted() -> None:
     assert outcome(scalars.TEXT, "") == (None, [])
     assert outcome(ListOf(scalars.TEXT), "") == (None, [])

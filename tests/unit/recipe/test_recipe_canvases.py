@@ -39,7 +39,7 @@ def read(text: str, plugs: str = "") -> NetworkSpec:
         ("{type: segment, steps: [a.x, a.y], size: 5}", "segment(a.x | a.y, 5)"),
     ],
 )
-def test_ways_to_write_one(text: str, canvas: str) -> None:
+def test_canvas_spellings(text: str, canvas: str) -> None:
     spec = read(f"  tidy: {text}\n")
     tidy = spec.processors[1]
     assert tidy.canvas == canvas
@@ -79,7 +79,7 @@ def test_a_start_may_have_a_schedule_and_a_queue() -> None:
         ("{type: gate, steps: [a.x]}", '"steps" is not allowed for the type gate'),
     ],
 )
-def test_what_cannot_be(text: str, said: str) -> None:
+def test_invalid_canvases(text: str, said: str) -> None:
     with pytest.raises(RecipeError) as told:
         read(f"  tidy: {text}\n")
     assert any(said in problem.message for problem in told.value.problems)
@@ -91,7 +91,7 @@ def test_nothing_leads_into_the_end() -> None:
     assert any("receives the result of tidy" in problem.message for problem in told.value.problems)
 
 
-def test_each_of_many_canvases_is_looked_through_a_few_times(
+def test_many_canvases_are_each_scanned_only_a_few_times(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     looks: list[Node] = []

@@ -104,6 +104,6 @@ def test_errors_have_a_place(container: str, column: int, said: str) -> None:
     assert found == column, (found, text)
 
 
-def test_words_of_other_tools() -> None:
+def test_keys_of_other_tools_get_hints() -> None:
     wrong = TEXT.replace("container: CONTAINER", "image: python:3")
     assert 'did you mean "container"?' in problem("", wrong)[2]

@@ -57,7 +57,7 @@ def test_a_plug_that_names_its_own_network_keeps_its_comment() -> None:
     assert "- till.pay -> till.refund  # why\n" in dump(with_comments(parse(text), text))
 
 
-def test_what_a_plug_between_networks_cannot_be() -> None:
+def test_invalid_plugs_between_networks() -> None:
     assert problems("a/b.c -> d/e.f") == ["plugs[0]: both ends are in other networks"]
     assert problems("till.gone -> billing/price.total") == [
         'plugs[0].from: there is no socket "till.gone"'

@@ -26,7 +26,7 @@ def typed(type_: str, **sockets: Any) -> dict[str, Any]:
     return {"type": type_, "source": {"code": CODE}, "sockets": sockets}
 
 
-def test_nodes_are_read_and_written_as_a_person_would() -> None:
+def test_nodes_are_read_and_written_in_natural_form() -> None:
     text = """\
 version: 1
 network: n
@@ -109,14 +109,14 @@ plugs:
     ],
     ids=lambda it: it if " " in it and len(it) < 60 else "",
 )  # fmt: skip
-def test_what_a_type_cannot_have_is_told(text: str, path: str, said: str) -> None:
+def test_keys_invalid_for_a_type_are_reported(text: str, path: str, said: str) -> None:
     with pytest.raises(RecipeError) as caught:
         parse(text)
     found = [(problem.path, str(problem)) for problem in caught.value.problems]
     assert any(where.endswith(path) and said in what for where, what in found), found
 
 
-def test_a_time_that_cannot_be_read_is_not_called_missing() -> None:
+def test_unparsable_time_is_not_reported_as_missing() -> None:
     tick = {"task": "tick", "at": "2027-01-31T06:00", "payload": 1, "timezone": "UTC"}
     work = {"source": {"code": "def tick(x): pass"}, "sockets": {"tick": tick}}
     with pytest.raises(RecipeError) as refused:

@@ -62,7 +62,7 @@ def test_only_other_gpus_need_new_executors() -> None:
         ("gpus: 1", 'did you mean "resources: {gpu: ...}"'),
     ],
 )
-def test_mistakes(given: str, message: str) -> None:
+def test_invalid_resources(given: str, message: str) -> None:
     with pytest.raises(RecipeError) as raised:
         parse(TEXT.replace("resources: {memory: 2GB, gpu: 1}", given))
     assert message in str(raised.value.problems[0])

@@ -40,7 +40,7 @@ def test_another_user_needs_new_executors() -> None:
     assert change.restarts
 
 
-def test_a_name_that_no_user_can_have() -> None:
+def test_invalid_user_name() -> None:
     with pytest.raises(RecipeError) as raised:
         parse(TEXT.replace("run_as: shop", "run_as: a b"))
     assert "the name of a user" in str(raised.value.problems[0])

@@ -66,7 +66,7 @@ def test_a_reference_in_place_of_a_text_needs_new_executors() -> None:
         ("", "expected a text, found nothing"),
     ],
 )
-def test_what_is_no_reference_is_refused(value: str, problem: str) -> None:
+def test_invalid_reference_is_rejected(value: str, problem: str) -> None:
     with pytest.raises(RecipeError) as refused:
         parse(RECIPE % value)
     assert problem in " ".join(map(str, refused.value.problems))

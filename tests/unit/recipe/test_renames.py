@@ -41,11 +41,11 @@ def test_another_name_alone_is_a_rename() -> None:
         "  - {from: a.x, to: a.y, name: fast, queue: {max_length: 9}}",
     ],
 )
-def test_whatever_else_differs_is_another_plug(after: str) -> None:
+def test_any_other_difference_makes_a_different_plug(after: str) -> None:
     assert found(flow(PLAIN), flow(after)) == {}
 
 
-def test_a_plug_by_whose_name_values_meet_is_another_plug() -> None:
+def test_plug_whose_name_is_a_join_key_is_not_renamed() -> None:
     wait = ", wait: all"
     plugs = ["  - {from: a.x, to: a.all}", "  - {from: a.x, to: a.all, name: fast}"]
     assert found(flow(plugs[0], wait=wait), flow(plugs[1], wait=wait)) == {}

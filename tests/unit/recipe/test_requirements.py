@@ -33,7 +33,7 @@ def requirements(source: dict[str, str], *lines: str, folder: str = "/srv") -> t
         "/srv/wheels/lib-1.0-py3-none-any.whl",
     ],
 )
-def test_what_pip_reads_is_accepted(line: str) -> None:
+def test_requirements_valid_for_pip_are_accepted(line: str) -> None:
     assert requirements(CODE, line) == (line,)
 
 
@@ -55,7 +55,7 @@ def test_what_pip_reads_is_accepted(line: str) -> None:
         (["libs/../../other"], "outside of the repository"),
     ],
 )
-def test_what_pip_refuses_is_refused(lines: list[str], reason: str) -> None:
+def test_requirements_invalid_for_pip_are_rejected(lines: list[str], reason: str) -> None:
     with pytest.raises(RecipeError) as caught:
         requirements(GIT, *lines)
     (problem,) = caught.value.problems

@@ -74,7 +74,7 @@ def test_dangerous_refs_are_refused(ref: str) -> None:
 
 
 @pytest.mark.parametrize("text", ["-r x", "--index-url=http://x", "a\nb", " "])
-def test_options_are_no_requirements(text: str) -> None:
+def test_options_are_rejected_as_requirements(text: str) -> None:
     assert requirement_problem(text)
 
 

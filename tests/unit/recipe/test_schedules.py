@@ -36,11 +36,11 @@ def test_good_expressions_are_fine(cron: str) -> None:
         ("x * * * *", 'its minute "x" is not within 0 to 59'),
     ],
 )
-def test_bad_expressions_are_told_why(cron: str, why: str) -> None:
+def test_invalid_expressions_are_reported_with_the_reason(cron: str, why: str) -> None:
     assert cron_problem(cron) == why
 
 
-def test_a_number_too_long_is_no_crash() -> None:
+def test_overlong_number_does_not_crash() -> None:
     assert cron_problem("9" * 5000 + " * * * *")
 
 
@@ -61,7 +61,7 @@ def test_known_zones_are_fine(zone: str) -> None:
 
 
 @pytest.mark.parametrize("zone", ["Mars/Base", "America", "", "/etc/passwd"])
-def test_unknown_zones_are_told(zone: str) -> None:
+def test_unknown_zones_are_reported(zone: str) -> None:
     notes = Notes()
     check_schedule("s", Schedule(every=1.0, timezone=zone), notes)
     assert len(notes.problems) == 1

@@ -25,7 +25,7 @@ GOOD = {
 }
 
 
-def test_a_good_recipe_fits() -> None:
+def test_valid_recipe_matches_the_schema() -> None:
     assert jsonschema_rs.validator_for(describe()).is_valid(GOOD)
 
 
@@ -41,11 +41,11 @@ def test_a_good_recipe_fits() -> None:
         {"strategy": "wild"},
     ],
 )
-def test_a_wrong_one_does_not(wrong: dict[str, object]) -> None:
+def test_invalid_recipe_does_not_match_the_schema(wrong: dict[str, object]) -> None:
     assert not jsonschema_rs.validator_for(describe()).is_valid({**GOOD, **wrong})
 
 
-def test_it_is_json_and_every_key_is_explained() -> None:
+def test_schema_is_json_and_describes_every_key() -> None:
     schema = json.loads(json.dumps(describe()))
     processor = schema["properties"]["processors"]["additionalProperties"]
     assert (

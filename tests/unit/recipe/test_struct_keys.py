@@ -86,7 +86,7 @@ def test_every_declared_field_is_read() -> None:
     assert construct(Lamp, values_of(FULL, Notes()), place="here") == LAMP
 
 
-def test_what_is_left_out_keeps_its_default() -> None:
+def test_omitted_field_keeps_its_default() -> None:
     found = construct(Lamp, values_of("called: desk", Notes()), place="here")
     assert found == Lamp(place="here", name="desk")
     assert written(found) == {"called": "desk"}

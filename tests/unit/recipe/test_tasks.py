@@ -27,17 +27,17 @@ def problems(
     return []
 
 
-def test_what_is_there_is_fine() -> None:
+def test_existing_functions_are_accepted() -> None:
     assert problems(INLINE, "save", "item") == []
 
 
-def test_an_unknown_function_is_told_with_the_nearest() -> None:
+def test_unknown_function_is_reported_with_a_suggestion() -> None:
     assert problems(INLINE, "safe", "item") == [
         'processors.a.sockets.x.task: there is no function "safe" in the code (did you mean "save"?)'
     ]
 
 
-def test_an_unknown_argument_is_told_with_the_nearest() -> None:
+def test_unknown_argument_is_reported_with_a_suggestion() -> None:
     assert problems(INLINE, "save", "itms") == [
         'plugs[0].argument: save has no argument "itms" (did you mean "item"?)'
     ]
@@ -55,14 +55,14 @@ def test_files_are_read_through_the_reader() -> None:
     assert len(problems(source, "safe", "item", init)) == 1
 
 
-def test_what_is_not_at_hand_is_not_judged() -> None:
+def test_unavailable_code_is_not_validated() -> None:
     source = "path: lib, module: shop.parse"
     assert problems(source, "anything", "item") == []
     assert problems(source, "anything", "item", {}) == []
     assert problems("git: https://x.org/y, module: z", "anything", "item", {}) == []
 
 
-def test_a_file_that_is_not_python_is_told_with_its_line() -> None:
+def test_invalid_python_file_is_reported_with_its_line() -> None:
     files = {"/f/m.py": "\ndef f(:"}
     (problem,) = problems("path: ., module: m", "save", "item", files)
     assert "/f/m.py line 2" in problem

@@ -38,7 +38,7 @@ def test_durations_are_read(text: str, seconds: float) -> None:
 @pytest.mark.parametrize(
     "text", ["", "s", "-1s", "1y", "1s1h", "1 2", "inf", "nan", "1e999", "99999d"]
 )
-def test_other_texts_are_no_durations(text: str) -> None:
+def test_invalid_durations_are_rejected(text: str) -> None:
     with pytest.raises(ValueError, match=r"duration|ten years"):
         parse_duration(text)
 
@@ -60,7 +60,7 @@ def test_sizes_are_read(text: str, size: int) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "M", "-1M", "1X", "1e3"])
-def test_other_texts_are_no_sizes(text: str) -> None:
+def test_invalid_sizes_are_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="not a size"):
         parse_size(text)
 
@@ -77,6 +77,6 @@ def test_rates_are_read_and_written() -> None:
 
 
 @pytest.mark.parametrize("text", ["100", "0/s", "x/s", "1/y", "-1/s"])
-def test_other_texts_are_no_rates(text: str) -> None:
+def test_invalid_rates_are_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="not a rate"):
         parse_rate(text)

@@ -49,7 +49,7 @@ def outcome(act: object) -> NetworkSpec | tuple[Problem, ...]:
 
 
 @pytest.mark.parametrize("file", FILES, ids=lambda file: file.parent.name)
-def test_it_returns_the_same_network_or_the_same_problems(file: Path) -> None:
+def test_edit_validation_matches_full_validation(file: Path) -> None:
     spec = parse(file.read_text(), folder=str(file.parent))
     kinds = set()
     for target in edited(spec):

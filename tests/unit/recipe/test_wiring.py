@@ -45,7 +45,7 @@ def test_a_cycle_with_one_plug_that_allows_it_is_fine() -> None:
     assert complaints(network(edge("ab"), edge("bc"), edge("ca", allow_cycle=True))) == []
 
 
-def test_every_cycle_is_told() -> None:
+def test_every_cycle_is_reported() -> None:
     assert len(complaints(network(edge("ab"), edge("ba"), edge("cd"), edge("dc")))) == 2
 
 

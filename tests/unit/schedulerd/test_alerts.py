@@ -35,7 +35,7 @@ def told(control: Control) -> list[tuple[str, str]]:
     return [(event.action, event.object) for event in found]
 
 
-def test_no_worker_is_raised_once_with_patience_and_cleared_when_it_is_gone(
+def test_no_worker_alert_is_raised_once_after_its_delay_and_then_cleared(
     control: Control, clock, declare: Callable[..., None], alarms: AlertMonitor
 ) -> None:
     declare(parse={"cpus": 2})
@@ -71,7 +71,7 @@ def test_a_new_leader_raises_nothing_again_and_a_deposed_one_nothing_at_all(
     assert len(told(control)) == 1
 
 
-def test_dead_letters_and_deep_queues_by_rules_of_ones_own(
+def test_custom_rules_for_dead_letters_and_deep_queues(
     control: Control, clock, declare: Callable[..., None], alarms: AlertMonitor
 ) -> None:
     alerts.write(control, '[queue-deep]\nabove = 1\nhold = 0\nobjects = "shop/*.rows"\n')
@@ -83,7 +83,7 @@ def test_dead_letters_and_deep_queues_by_rules_of_ones_own(
     assert [alert.object for alert in alerts.listed(control)] == ["shop.parse.rows"]
 
 
-def test_a_silent_host_is_told_and_forgiven(
+def test_silent_host_alert_is_raised_and_cleared(
     control: Control, clock, beat: Callable[..., object], alarms: AlertMonitor
 ) -> None:
     beat("h1")
@@ -111,7 +111,7 @@ def test_a_schedule_that_did_not_fire_is_late(control: Control, clock, declare) 
     )
 
 
-def test_what_is_left_out_on_purpose_is_not_late_for_long(control: Control, declare) -> None:
+def test_deliberately_skipped_run_is_not_overdue(control: Control, declare) -> None:
     skips = Schedule(every=3600, catchup=Catchup.SKIP)
     declare(parse={"sockets": (SocketSpec(name="rows", task="rows", schedule=skips),)})
     (socket,) = control.store.flows.sockets("shop")

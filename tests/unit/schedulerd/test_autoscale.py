@@ -62,7 +62,7 @@ def test_only_processors_that_run_and_have_bounds_are_scaled(control, declare, f
     assert cpus(control) == 3
 
 
-def test_what_waits_before_a_closed_gate_asks_for_nothing(control, declare, fill):
+def test_backlog_at_a_closed_gate_causes_no_scale_up(control, declare, fill):
     declare(parse={"cpus": 0, "scale": SCALE, "type": ProcessorType.GATE})
     control.store.flows.set_gate("shop", "parse", closed=True)
     scaler = Autoscaler(control, FlowCache(control))
@@ -73,7 +73,7 @@ def test_what_waits_before_a_closed_gate_asks_for_nothing(control, declare, fill
     assert cpus(control) == 3
 
 
-def test_what_waits_for_a_rate_limit_asks_for_one_cpu(control, declare, fill):
+def test_rate_limited_backlog_needs_a_concurrency_of_one(control, declare, fill):
     declare(parse={"cpus": 0, "scale": SCALE, "rate": Rate(calls=1)})
     scaler = Autoscaler(control, FlowCache(control))
     fill(25)

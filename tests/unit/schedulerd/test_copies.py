@@ -76,7 +76,7 @@ def test_only_changes_of_these_networks_compare_the_copies(
     ],
     ids=["lost connection", "fault"],
 )
-def test_an_error_does_not_stop_the_planner_for_good(
+def test_error_does_not_stop_the_planner_permanently(
     control: Control, monkeypatch: pytest.MonkeyPatch, error: Exception, expected: list[str]
 ) -> None:
     apply(control.store, BILLING)

@@ -48,7 +48,7 @@ def test_a_due_time_fires_once_with_its_payload(control, clock, declare, cron):
 
 
 @pytest.mark.usefixtures("queue")
-def test_a_new_leader_goes_on_where_the_old_one_was(control, clock, declare, cron, term):
+def test_new_leader_continues_from_the_previous_position(control, clock, declare, cron, term):
     declare(parse={"sockets": tick(cron="*/5 * * * *", catchup=Catchup.ALL)})
     cron.fire(clock.now())
     clock.pass_(300)
@@ -61,7 +61,7 @@ def test_a_new_leader_goes_on_where_the_old_one_was(control, clock, declare, cro
 
 
 @pytest.mark.usefixtures("queue")
-def test_a_schedule_that_is_held_fires_nothing_and_makes_nothing_up(control, clock, declare, cron):
+def test_paused_schedule_neither_fires_nor_catches_up(control, clock, declare, cron):
     declare(parse={"sockets": tick(every=10, catchup=Catchup.ALL)})
     cron.fire(clock.now())
     declare(parse={"sockets": tick(every=10, catchup=Catchup.ALL, paused=True)})
@@ -110,7 +110,7 @@ def test_a_changed_schedule_counts_from_the_change(clock, declare, cron):
 
 
 @pytest.mark.usefixtures("queue")
-def test_a_moment_that_comes_before_the_scheduler_looks_is_not_lost(clock, declare, cron):
+def test_time_that_passes_before_the_first_check_is_not_lost(clock, declare, cron):
     declare(parse={"sockets": tick(at="2040-01-01T00:00:00Z")})
     assert cron.fire(clock.now()) == 0
     soon = clock.now() + timedelta(seconds=2)
@@ -120,7 +120,7 @@ def test_a_moment_that_comes_before_the_scheduler_looks_is_not_lost(clock, decla
 
 
 @pytest.mark.usefixtures("queue")
-def test_a_changed_payload_keeps_the_step(control, clock, declare, cron):
+def test_changed_payload_keeps_the_interval_alignment(control, clock, declare, cron):
     declare(parse={"sockets": tick(every=10)})
     cron.fire(clock.now())
     clock.pass_(6)
@@ -132,7 +132,7 @@ def test_a_changed_payload_keeps_the_step(control, clock, declare, cron):
 
 
 @pytest.mark.parametrize("fired", [False, True], ids=["before-its-first-fire", "later"])
-def test_a_new_leader_keeps_the_step_although_the_payload_changed(
+def test_new_leader_keeps_the_alignment_after_a_payload_change(
     clock, control, declare, cron, term, fired
 ):
     declare(parse={"sockets": tick(every=100, payload="1")})
@@ -156,7 +156,7 @@ def test_a_new_leader_keeps_the_step_although_the_payload_changed(
 
 
 @pytest.mark.usefixtures("queue")
-def test_a_long_absence_is_worked_off_in_parts(control, clock, declare, cron):
+def test_long_outage_is_caught_up_in_batches(control, clock, declare, cron):
     declare(parse={"sockets": tick(every=1, catchup=Catchup.ALL)})
     cron.fire(clock.now())
     clock.pass_(1500)
@@ -165,7 +165,7 @@ def test_a_long_absence_is_worked_off_in_parts(control, clock, declare, cron):
 
 
 @pytest.mark.usefixtures("queue")
-def test_clocks_that_step_back_and_forth_double_nothing(control, clock, declare, cron):
+def test_clock_steps_cause_no_duplicate_firing(control, clock, declare, cron):
     declare(parse={"sockets": tick(cron="0 * * * *")})
     cron.fire(clock.now())
     fired = 0
@@ -183,7 +183,7 @@ def test_a_fire_whose_queue_is_missing_stays_in_the_outbox(control, clock, decla
     assert len(control.store.traffic.outbox.unsent(clock.now() + timedelta(days=1), 10)) == 1
 
 
-def test_a_broker_that_is_away_costs_no_fire(control, clock, declare, cron):
+def test_outage_of_the_broker_loses_no_firing(control, clock, declare, cron):
     declare(parse={"sockets": tick(every=10)})
     cron.fire(clock.now())
     clock.pass_(10)
@@ -210,7 +210,7 @@ def test_a_deposed_leader_fires_nothing(control, clock, declare, term):
     assert control.store.scheduling.last_fire(QUEUE) is None
 
 
-def test_a_schedule_that_cannot_be_read_harms_no_other(control, clock, declare, cron):
+def test_unparsable_schedule_affects_no_other(control, clock, declare, cron):
     bad, good = (
         tick(cron="61 * * * *")[0],
         SocketSpec(name="ok", task="t", schedule=Schedule(every=5)),
@@ -222,7 +222,7 @@ def test_a_schedule_that_cannot_be_read_harms_no_other(control, clock, declare, 
 
 
 @pytest.mark.usefixtures("queue")
-def test_it_rests_until_something_is_due(clock, declare, cron):
+def test_scheduler_sleeps_until_the_next_due_time(clock, declare, cron):
     cron.fire(clock.now())
     assert cron.rest(clock.now()) == LONGEST
     declare(parse={"sockets": tick(every=3)})

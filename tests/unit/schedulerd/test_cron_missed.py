@@ -32,7 +32,7 @@ def notes(control):
 
 
 @pytest.mark.parametrize("days", [1, 30, 500])
-def test_a_monthly_run_is_made_up_for_however_long_the_absence(control, clock, declare, lead, days):
+def test_monthly_run_is_caught_up_after_any_outage(control, clock, declare, lead, days):
     declare(parse={"sockets": tick(every=MONTH)})
     lead().fire(clock.now())
     clock.pass_(MONTH + days * 86400)
@@ -42,7 +42,7 @@ def test_a_monthly_run_is_made_up_for_however_long_the_absence(control, clock, d
     assert len(notes(control)) == (days >= 30)
 
 
-def test_what_once_leaves_out_is_one_event(control, clock, declare, lead):
+def test_times_skipped_by_catchup_once_make_one_event(control, clock, declare, lead):
     declare(parse={"sockets": tick(every=3600)})
     start = clock.now()
     lead().fire(start)
@@ -56,7 +56,7 @@ def test_what_once_leaves_out_is_one_event(control, clock, declare, lead):
     )
 
 
-def test_what_skip_leaves_out_is_one_event_whoever_leads(control, clock, declare, lead):
+def test_times_skipped_by_catchup_skip_make_one_event_across_leaders(control, clock, declare, lead):
     declare(parse={"sockets": tick(every=3600, catchup=Catchup.SKIP)})
     leader = lead()
     leader.fire(clock.now())
@@ -74,7 +74,7 @@ def test_what_skip_leaves_out_is_one_event_whoever_leads(control, clock, declare
     assert len(notes(control)) == 1
 
 
-def test_all_leaves_nothing_out(control, clock, declare, lead):
+def test_catchup_all_skips_nothing(control, clock, declare, lead):
     declare(parse={"sockets": tick(every=1, catchup=Catchup.ALL)})
     lead().fire(clock.now())
     clock.pass_(1500)

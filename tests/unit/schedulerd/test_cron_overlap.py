@@ -161,7 +161,7 @@ def test_another_overlap_does_not_shift_the_times(floor):
 
 
 @pytest.mark.parametrize("overlap", EXCLUSIVE)
-def test_runs_that_catchup_owes_follow_each_other(floor, overlap):
+def test_catchup_runs_execute_sequentially(floor, overlap):
     floor.schedule(every=3600, overlap=overlap, catchup=Catchup.ALL)
     floor.after(3 * 3600)
     for hour in (13, 14, 15):
@@ -245,7 +245,7 @@ def test_a_backfill_of_an_interval_is_not_repeated_after_a_pause_shifted_its_tim
     assert plain.backfill("2026-03-09T01:00", "2026-03-09T03:30").due == []
 
 
-def test_a_backfill_leaves_to_the_scheduler_what_catchup_owes(floor):
+def test_backfill_leaves_catchup_times_to_the_scheduler(floor):
     floor.schedule(cron="@hourly", catchup=Catchup.ALL)
     floor.clock.pass_(3 * 3600)
     assert floor.backfill("2026-03-10T14:00").due == []

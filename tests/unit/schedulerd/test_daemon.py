@@ -19,14 +19,14 @@ def daemon(control):
     return Daemon(control, POLICY, "s1")
 
 
-def test_a_cycle_says_what_it_waits_for(control, daemon):
+def test_cycle_reports_what_it_is_waiting_for(control, daemon):
     assert daemon.cycle() == "waiting: no leader yet"
     control.store.scheduling.acquire("other", 10)
     daemon.leadership.step()
     assert daemon.cycle() == "waiting: other leads until 12:00:10 UTC"
 
 
-def test_a_cycle_of_the_leader_places(control, daemon, beat, declare):
+def test_leader_cycle_places_deployments(control, daemon, beat, declare):
     daemon.leadership.step()
     assert daemon.cycle() == "leading: 0 agents, 0 of 0 slots in use"
     beat()
@@ -35,7 +35,7 @@ def test_a_cycle_of_the_leader_places(control, daemon, beat, declare):
     assert [deployment.cpus for deployment in control.store.fleet.deployments()] == [2]
 
 
-def test_it_looks_when_something_changed_or_time_has_passed(
+def test_scheduler_plans_after_a_change_or_an_interval(
     control, clock, daemon, beat, declare, monkeypatch
 ):
     looks = []
@@ -78,7 +78,7 @@ def _depose(control):
     assert control.store.scheduling.acquire("other", 10).term == lease.term + 1
 
 
-def test_a_database_that_is_away_is_said_and_waited_for(daemon, control, monkeypatch):
+def test_unavailable_database_is_reported_and_awaited(daemon, control, monkeypatch):
     daemon.leadership.step()
     daemon.cycle()
 
@@ -91,7 +91,7 @@ def test_a_database_that_is_away_is_said_and_waited_for(daemon, control, monkeyp
     assert daemon.cycle().startswith("leading")
 
 
-def test_trouble_of_a_duty_is_told_once_and_forgotten_when_it_ends(daemon, caplog):
+def test_duty_error_is_reported_once_and_cleared_on_recovery(daemon, caplog):
     daemon.leadership.step()
     faults = [BrokerUnavailable("no broker"), BrokerUnavailable("no broker"), None]
 
@@ -111,7 +111,7 @@ def test_trouble_of_a_duty_is_told_once_and_forgotten_when_it_ends(daemon, caplo
     assert "broker" not in daemon.sentence
 
 
-def test_a_duty_that_meets_another_leader_deposes(daemon):
+def test_duty_that_detects_another_leader_steps_down(daemon):
     daemon.leadership.step()
 
     def act(_duties):
@@ -122,7 +122,7 @@ def test_a_duty_that_meets_another_leader_deposes(daemon):
     assert daemon._act("schedules", act) is None
 
 
-def test_it_runs_until_it_is_stopped(control, daemon, beat, declare):
+def test_scheduler_runs_until_stopped(control, daemon, beat, declare):
     beat()
     declare(parse={"cpus": 1})
     thread = threading.Thread(target=daemon.run)
@@ -138,7 +138,7 @@ def test_it_runs_until_it_is_stopped(control, daemon, beat, declare):
     assert successor.leadership.term() == 2
 
 
-def test_it_refuses_a_database_whose_migration_excludes_it(control, daemon, monkeypatch):
+def test_scheduler_rejects_an_incompatible_schema(control, daemon, monkeypatch):
     _, wanted = control.store.schema()
     monkeypatch.setattr("flowctl.state.schema.wanted", lambda: wanted - 1)
     monkeypatch.setattr("flowctl.state.schema.needs", lambda _name: wanted)
@@ -146,7 +146,7 @@ def test_it_refuses_a_database_whose_migration_excludes_it(control, daemon, monk
         daemon.run()
 
 
-def test_it_is_ready_while_it_waits_for_the_schema(control, daemon, monkeypatch):
+def test_scheduler_is_ready_while_waiting_for_the_schema(control, daemon, monkeypatch):
     said = []
 
     def older():
@@ -162,7 +162,7 @@ def test_it_is_ready_while_it_waits_for_the_schema(control, daemon, monkeypatch)
     assert not thread.is_alive()
 
 
-def test_it_makes_the_database_of_a_machine_that_has_none(tmp_path):
+def test_scheduler_creates_a_missing_local_database(tmp_path):
     settings = load({"FLOWCTL_HOME": str(tmp_path)})
     settings.paths.make()
     with open_control(settings, name="test") as empty:

@@ -99,7 +99,7 @@ def settled(made: Adaptors, *only: Adaptor) -> None:
         adaptor._thread.join(60)
 
 
-def test_a_file_gets_everything_once_over_terms(
+def test_file_gets_each_event_once_across_leader_terms(
     control: Control, leading: Callable[..., Adaptors], tmp_path: Path
 ) -> None:
     file = tmp_path / "flow.jsonl"
@@ -130,7 +130,7 @@ def test_a_disk_that_fills_up_leaves_no_half_line(tmp_path: Path) -> None:
     assert told == [1, 2]
 
 
-def test_a_webhook_that_refuses_gets_it_later(
+def test_rejected_webhook_delivery_is_retried(
     control: Control, leading: Callable[..., Adaptors], hook: Hook
 ) -> None:
     made = leading(f"{hook.url}#task")
@@ -146,7 +146,7 @@ def test_a_webhook_that_refuses_gets_it_later(
     "rest",
     ["127.0.0.1:{port}/to/hunter2", "127.0.0.1:{port}/?t=hunter2", "me:hunter2@127.0.0.1:99999/"],
 )
-def test_the_address_of_a_webhook_is_told_to_nobody(
+def test_webhook_url_is_never_shown(
     control: Control, leading: Callable[..., Adaptors], rest: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     made = leading("webhook+http://" + rest.format(port=free_port()))
@@ -159,7 +159,7 @@ def test_the_address_of_a_webhook_is_told_to_nobody(
     assert "hunter2" not in adaptor.trouble + caplog.text
 
 
-def test_one_that_is_broken_harms_nobody(
+def test_broken_adaptor_affects_no_other(
     control: Control,
     leading: Callable[..., Adaptors],
     clock: Any,
@@ -194,7 +194,7 @@ def test_one_that_is_broken_harms_nobody(
     hanging.set()
 
 
-def test_one_that_fails_is_told_where_people_look(
+def test_failing_adaptor_is_reported_visibly(
     control: Control, leading: Callable[..., Adaptors], clock: Any, hook: Hook
 ) -> None:
     made = leading(hook.url)
@@ -219,7 +219,7 @@ def test_one_that_fails_is_told_where_people_look(
     assert control.store.alerts.list() == []
 
 
-def test_what_is_too_far_behind_is_counted(
+def test_events_dropped_by_a_lagging_adaptor_are_counted(
     control: Control,
     leading: Callable[..., Adaptors],
     tmp_path: Path,
@@ -248,6 +248,6 @@ def test_a_cursor_belongs_to_the_leader(control: Control) -> None:
         control.store.events.advance("x", Mark(4, 1), term=lease.term + 1)
 
 
-def test_what_nobody_offers_is_named() -> None:
+def test_unknown_adaptor_is_reported() -> None:
     with pytest.raises(Misconfigured, match='no adaptor "carrier-pigeon"'):
         adaptor_for("carrier-pigeon://coop")

@@ -25,7 +25,7 @@ def status(control, name="h1"):
     return control.store.fleet.agent(name).status
 
 
-def test_silence_is_counted_from_the_first_look(control, clock, beat, term):
+def test_heartbeat_timeout_starts_at_the_first_check(control, clock, beat, term):
     beat()
     clock.pass_(3600)
     ear = fleet_health.AgentMonitor(control, POLICY, term)
@@ -44,9 +44,7 @@ def test_silence_is_counted_from_the_first_look(control, clock, beat, term):
     assert status(control) is AgentStatus.RUNNING
 
 
-def test_what_was_on_a_lost_host_is_placed_elsewhere_and_cleared(
-    control, clock, beat, declare, planner
-):
+def test_deployments_of_a_lost_host_are_moved_and_cleared(control, clock, beat, declare, planner):
     declare(parse={"cpus": 2})
     beat("h1")
     planner.look()
@@ -62,7 +60,7 @@ def test_what_was_on_a_lost_host_is_placed_elsewhere_and_cleared(
     assert (moved.agent, moved.cpus, moved.name) == ("h2", 2, "parse.deploy2")
 
 
-def test_processors_are_settled_when_they_change(control, beat, declare, planner):
+def test_processor_status_is_updated_on_change(control, beat, declare, planner):
     declare(parse={"cpus": 2})
     planner.look()
     found = control.store.flows.processor("parse", "shop")
@@ -79,7 +77,7 @@ def test_processors_are_settled_when_they_change(control, beat, declare, planner
     assert "no module x" in found.error
 
 
-def test_settling_again_writes_nothing(control, beat, declare, planner):
+def test_repeated_status_update_writes_nothing(control, beat, declare, planner):
     declare(parse={"cpus": 1})
     beat()
     for _ in range(3):
@@ -99,7 +97,7 @@ def test_an_observer_changes_no_deployment(control, beat, declare, term):
     assert control.store.fleet.deployments() == []
 
 
-def test_a_plan_of_an_earlier_moment_never_overfills(control, beat, declare, term):
+def test_stale_plan_never_overcommits(control, beat, declare, term):
     declare(a={"cpus": 3}, b={"cpus": 3})
     beat(cpus=4)
     stale = plan(control.store.fleet.snapshot())

@@ -17,7 +17,7 @@ def send(control: Control, name: str, queue: str) -> None:
     control.broker.publish([Outgoing(queue=queue, message=message)])
 
 
-def test_each_run_moves_them_for_some_minutes(
+def test_messages_to_a_former_name_are_moved_for_some_minutes(
     control: Control, clock: HandClock, declare: Callable[..., None]
 ) -> None:
     declare(parse={})

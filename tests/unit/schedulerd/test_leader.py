@@ -15,7 +15,7 @@ def pair(control):
     return Leadership(control, POLICY, "one"), Leadership(control, POLICY, "two")
 
 
-def test_one_leads_and_the_other_waits(pair, clock):
+def test_one_scheduler_leads_and_the_other_waits(pair, clock):
     one, two = pair
     for _ in range(40):
         one.step()
@@ -26,7 +26,7 @@ def test_one_leads_and_the_other_waits(pair, clock):
     assert two.seen.lease.holder == one.holder
 
 
-def test_a_leader_that_dies_is_followed_within_twelve_seconds(pair, clock):
+def test_dead_leader_is_replaced_within_twelve_seconds(pair, clock):
     one, two = pair
     one.step()
     passed = 0.0
@@ -38,7 +38,7 @@ def test_a_leader_that_dies_is_followed_within_twelve_seconds(pair, clock):
     assert two.term() == 2
 
 
-def test_a_leader_that_died_is_followed_though_the_calendar_was_set_back_since(pair, clock):
+def test_dead_leader_is_replaced_after_the_clock_is_set_back(pair, clock):
     one, two = pair
     one.step()
     clock.moment -= timedelta(days=1)
@@ -50,7 +50,7 @@ def test_a_leader_that_died_is_followed_though_the_calendar_was_set_back_since(p
     assert two.term() == 2
 
 
-def test_a_leader_that_stops_is_followed_at_once(pair):
+def test_stopped_leader_is_replaced_immediately(pair):
     one, two = pair
     one.step()
     two.step()
@@ -74,7 +74,7 @@ def test_a_leader_that_hung_does_not_act_and_cannot_write(control, pair, clock, 
         control.store.fleet.mark_agents(["h1"], AgentStatus.LOST, term=1)
 
 
-def test_a_leader_that_hung_goes_on_where_nobody_followed(pair, clock):
+def test_hung_leader_resumes_if_not_replaced(pair, clock):
     one, _ = pair
     one.step()
     clock.pass_(60)
@@ -83,7 +83,7 @@ def test_a_leader_that_hung_goes_on_where_nobody_followed(pair, clock):
     assert one.term() == 1
 
 
-def test_it_tells_the_time_of_the_database(pair, clock):
+def test_leader_reports_the_database_time(pair, clock):
     one, _ = pair
     one.step()
     believed = one.now()
@@ -94,7 +94,7 @@ def test_it_tells_the_time_of_the_database(pair, clock):
     assert one.now() == clock.now()
 
 
-def test_deposing_is_at_once(pair):
+def test_stepping_down_is_immediate(pair):
     one, _ = pair
     one.step()
     one.step_down("another leads")

@@ -29,7 +29,7 @@ LEASE = Lease(holder="other", term=3, expires_at=START + timedelta(seconds=10))
         (HELD, 999, LeaseStep.STEP_DOWN),
     ],
 )
-def test_what_is_next(held, now, move):
+def test_next_lease_action(held, now, move):
     assert decide(held, now, 3.0) is move
 
 
@@ -50,5 +50,5 @@ def test_a_lease_is_watched_from_its_last_change_on():
         (ObservedLease(lease=LEASE, since=5), 11, START - timedelta(hours=1), True),
     ],
 )
-def test_asking_for_the_lease_is_worth_it_when_it_may_be_free(seen, now, wall, worth):
+def test_lease_is_requested_only_when_it_may_be_free(seen, now, wall, worth):
     assert may_be_free(seen, now, wall, 3.0) is worth

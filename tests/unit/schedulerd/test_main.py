@@ -8,13 +8,13 @@ def _home(tmp_path, monkeypatch):
     monkeypatch.setenv("FLOWCTL_HOME", str(tmp_path))
 
 
-def test_a_bad_setting_is_told_with_exit_code_2(monkeypatch, capsys):
+def test_invalid_setting_is_reported_with_exit_code_2(monkeypatch, capsys):
     monkeypatch.setenv("FLOWCTL_LOST_AFTER", "soon")
     assert program.main([]) == 2
     assert capsys.readouterr().err.startswith("schedulerd: environment FLOWCTL_LOST_AFTER")
 
 
-def test_it_serves_all_networks_whichever_its_starter_looks_at(monkeypatch):
+def test_scheduler_serves_all_networks_regardless_of_the_selected_one(monkeypatch):
     seen = []
 
     class Quick(program.Daemon):

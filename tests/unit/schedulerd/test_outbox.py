@@ -47,7 +47,7 @@ def left(control, clock):
     ]
 
 
-def test_what_was_forgotten_is_sent_and_flagged(control, clock, forget):
+def test_stale_outbox_entry_is_sent_and_flagged(control, clock, forget):
     control.broker.declare([QueueSpec(name=QUEUE)])
     forget(outgoing())
     shelf = FlowCache(control)
@@ -58,7 +58,7 @@ def test_what_was_forgotten_is_sent_and_flagged(control, clock, forget):
     assert left(control, clock) == []
 
 
-def test_what_does_not_fit_stays(control, clock, forget, declare):
+def test_entry_for_a_full_queue_stays(control, clock, forget, declare):
     declare(parse={})
     control.broker.declare([QueueSpec(name=QUEUE, max_length=1)])
     forget(outgoing("c1"), outgoing("c2"))
@@ -68,9 +68,7 @@ def test_what_does_not_fit_stays(control, clock, forget, declare):
     assert left(control, clock) == ["c2"]
 
 
-def test_what_waits_for_a_full_queue_holds_up_no_other(
-    control, clock, forget, declare, monkeypatch
-):
+def test_entry_for_a_full_queue_blocks_no_other(control, clock, forget, declare, monkeypatch):
     monkeypatch.setattr(outbox, "BATCH", 2)
     declare(parse={}, store={})
     control.broker.declare([QueueSpec(name=QUEUE, max_length=1), QueueSpec(name="shop.store.rows")])
@@ -82,7 +80,7 @@ def test_what_waits_for_a_full_queue_holds_up_no_other(
     assert left(control, clock) == ["c1", "c2", "c3", "c4", "c5"]
 
 
-def test_what_has_no_queue_yet_stays(control, clock, forget, declare):
+def test_entry_without_a_queue_yet_stays(control, clock, forget, declare):
     declare(parse={})
     forget(outgoing())
     clock.pass_(6)
@@ -91,7 +89,7 @@ def test_what_has_no_queue_yet_stays(control, clock, forget, declare):
     assert left(control, clock) == ["c1"]
 
 
-def test_what_has_no_queue_any_more_is_parked(control, clock, forget):
+def test_entry_for_a_deleted_queue_is_parked(control, clock, forget):
     forget(outgoing())
     clock.pass_(6)
     sweep(control, FlowCache(control), clock.now(), 5)
@@ -100,7 +98,7 @@ def test_what_has_no_queue_any_more_is_parked(control, clock, forget):
     assert left(control, clock) == []
 
 
-def test_people_find_what_is_parked_and_send_it_another_way(control, clock, forget, declare):
+def test_parked_entries_can_be_listed_and_redirected(control, clock, forget, declare):
     forget(outgoing())
     clock.pass_(6)
     sweep(control, FlowCache(control), clock.now(), 5)
@@ -113,7 +111,7 @@ def test_people_find_what_is_parked_and_send_it_another_way(control, clock, forg
     assert held == {"shop.store.rows": 1}
 
 
-def test_claims_that_nobody_prolongs_are_issued_again(control, clock):
+def test_unrenewed_claims_are_reissued(control, clock):
     traffic = control.store.traffic
     claim = Claim(
         call_id=CallId("c1"),
@@ -133,7 +131,7 @@ def test_claims_that_nobody_prolongs_are_issued_again(control, clock):
     assert (again.queue, again.message.attempt, again.message.again) == (QUEUE, 2, True)
 
 
-def test_claims_of_a_worker_that_is_known_to_be_dead_need_no_second_look(control, clock):
+def test_claims_of_a_known_dead_worker_need_no_second_check(control, clock):
     traffic = control.store.traffic
     traffic.owners.claim(
         [

@@ -69,7 +69,7 @@ def test_a_queue_that_is_worked_on_is_not_replaced(broker):
     assert sorted(ids(broker)) == ["c0", "c1"]
 
 
-def test_without_an_atomic_delete_nobody_may_consume(broker):
+def test_replacement_without_atomic_delete_requires_no_consumers(broker):
     fill(broker, 0)
     subscription = broker.consume([OLD.name], prefetch=1, on_delivery=lambda _: None)
     until(lambda: broker.depth([OLD.name])[OLD.name].consumers, "a consumer")
@@ -81,7 +81,7 @@ def test_without_an_atomic_delete_nobody_may_consume(broker):
     broker.declare([NEW])
 
 
-def test_what_a_crash_left_aside_comes_back(broker):
+def test_messages_set_aside_before_a_crash_are_restored(broker):
     fill(broker, 3)
     broker.declare([QueueSpec(name=OLD.name + ASIDE)])
     broker.move(OLD.name, OLD.name + ASIDE, limit=2)
@@ -91,7 +91,7 @@ def test_what_a_crash_left_aside_comes_back(broker):
     assert restore_messages(broker, OLD.name)
 
 
-def test_what_does_not_fit_waits_aside(broker):
+def test_messages_that_do_not_fit_stay_in_the_side_queue(broker):
     fill(broker, 3)
     small = QueueSpec(name=OLD.name, max_length=2)
     replace_queue(broker, small, atomic=True)

@@ -26,7 +26,7 @@ def sync(control):
     return QueueSync(control, FlowCache(control), 30.0)
 
 
-def test_what_the_model_says_is_there(control, clock, declare, sync):
+def test_queues_of_the_model_are_declared(control, clock, declare, sync):
     declare(parse={})
     assert sync.run() == 2
     assert control.broker.queues() == [QUEUE, QUEUE + ".dead"]
@@ -37,7 +37,7 @@ def test_what_the_model_says_is_there(control, clock, declare, sync):
     assert QUEUE in control.broker.queues()
 
 
-def test_changed_limits_replace_the_queue_and_keep_what_waits(control, declare, sync):
+def test_changed_limits_replace_the_queue_and_keep_its_messages(control, declare, sync):
     declare(parse=rows())
     sync.run()
     message = Message(id=CallId("c1"), run_id=RunId("r"), body=b"1")
@@ -107,7 +107,7 @@ def worker_beat(deployment):
     )
 
 
-def test_it_looks_again_soon_while_messages_wait_beside_their_queue(declare, sync, monkeypatch):
+def test_recheck_is_soon_while_messages_wait_in_a_side_queue(declare, sync, monkeypatch):
     declare(parse={})
     monkeypatch.setattr("schedulerd.queues.queues.unfinished_replacements", lambda *_: {QUEUE})
     monkeypatch.setattr("schedulerd.queues.queues.restore_messages", lambda *_: False)

@@ -76,7 +76,7 @@ def stand(
     return made
 
 
-def test_each_has_its_turn_and_all_are_reported(stand: Stand) -> None:
+def test_quiet_queues_are_checked_in_rotation_and_all_are_reported(stand: Stand) -> None:
     asked: set[str] = set()
     for _ in range(ROUNDS):
         assert stand.check() == stand.depths
@@ -85,7 +85,7 @@ def test_each_has_its_turn_and_all_are_reported(stand: Stand) -> None:
     assert asked == set(stand.depths)
 
 
-def test_those_of_a_processor_with_a_process_are_checked_every_time(stand: Stand) -> None:
+def test_queues_of_a_running_processor_are_checked_every_time(stand: Stand) -> None:
     stand.report("p20", pid=7)
     for ready in (0, 3, 0, 5):
         stand.depths[QUEUE] = Depth(ready=ready, consumers=1)
@@ -101,20 +101,20 @@ def test_a_dead_letter_of_a_worker_between_two_checks_is_seen_and_followed(stand
         assert stand.check()[DEAD].ready == ready
 
 
-def test_none_is_quiet_while_its_agent_is_silent(stand: Stand) -> None:
+def test_no_queue_is_quiet_while_its_agent_is_silent(stand: Stand) -> None:
     stand.control.store.fleet.mark_agents(["h1"], AgentStatus.SUSPECT, term=None)
     stand.check()
     assert stand.asked == set(stand.depths)
 
 
-def test_one_without_its_consumer_has_all_checked_at_once(stand: Stand) -> None:
+def test_queue_without_its_consumer_triggers_a_check_of_all(stand: Stand) -> None:
     stand.depths = {name: Depth() for name in stand.depths} | {QUEUE: Depth(ready=4)}
     assert stand.check()[QUEUE].ready == 4
     stand.check()
     assert stand.asked >= {f"shop.{name}.rows" for name in NAMES}
 
 
-def test_all_are_checked_after_an_outage(stand: Stand) -> None:
+def test_all_queues_are_checked_after_an_outage(stand: Stand) -> None:
     stand.is_away = True
     assert stand.check() == {}
     stand.is_away = False
@@ -122,7 +122,7 @@ def test_all_are_checked_after_an_outage(stand: Stand) -> None:
     assert stand.asked == set(stand.depths)
 
 
-def test_they_are_declared_in_turns_unless_one_is_missing(stand: Stand) -> None:
+def test_queues_are_declared_in_rotation_unless_one_is_missing(stand: Stand) -> None:
     sync = QueueSync(stand.control, FlowCache(stand.control), 30.0, stand.reader.quiet)
     assert sync.run() == 2 * len(NAMES)
     stand.clock.pass_(30)

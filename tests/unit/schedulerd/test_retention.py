@@ -10,7 +10,7 @@ from schedulerd.policy import Policy
 from tests.stores import finished
 
 
-def test_what_is_older_than_the_policy_goes(control, clock):
+def test_records_older_than_the_policy_are_deleted(control, clock):
     old, new = clock.now() - timedelta(days=2), clock.now()
     control.store.scheduling.sample(
         [Sample(at=at, kind="queue", object="q", metric="ready", value=1.0) for at in (old, new)]
@@ -20,7 +20,7 @@ def test_what_is_older_than_the_policy_goes(control, clock):
     assert [sample.at for sample in left] == [new]
 
 
-def test_what_the_scheduler_goes_by_stands_where_everybody_reads_it(control):
+def test_scheduler_publishes_its_retention_policy(control):
     retire(control, Policy(keep_calls=60.0))
     (calls, *_) = retention.ages(control)
     assert (calls.kind, calls.seconds, calls.who) == ("calls", 60.0, "")

@@ -10,7 +10,7 @@ from schedulerd.flow_cache import REVISION_MAX_AGE, FlowCache
 from schedulerd.snapshot import SnapshotReader
 
 
-def test_a_sight_is_good_for_a_moment(
+def test_snapshot_is_cached_briefly(
     control: Control, clock: Any, declare: Callable[..., None], beat: Callable[..., Any]
 ) -> None:
     declare(parse={"cpus": 2})

@@ -11,7 +11,7 @@ from tests import stores
 from tests.fleets import agent, deployment, fleet, processor, worker
 
 
-def test_queues_measure_what_they_hold():
+def test_queue_depths_are_sampled():
     values = queue_values({"shop.parse.rows": Depth(ready=3, unacked=1)})
     assert values == {
         ("queue", "shop.parse.rows", "ready"): 3,
@@ -19,7 +19,7 @@ def test_queues_measure_what_they_hold():
     }
 
 
-def test_the_fleet_measures_itself():
+def test_fleet_metrics_are_sampled():
     resources = Resources(cpu_percent=41.6, load=0.123, memory_total=100, memory_available=25)
     values = fleet_values(
         fleet(
@@ -41,7 +41,7 @@ def test_the_fleet_measures_itself():
     assert values["cluster", "all", "processors_ready"] == 1
 
 
-def test_only_news_is_kept(control, clock, declare, beat):
+def test_only_changed_samples_are_stored(control, clock, declare, beat):
     declare(parse={})
     beat()
     sampler = Sampler(control, SnapshotReader(control, FlowCache(control), good_for=0))
@@ -56,7 +56,7 @@ def test_only_news_is_kept(control, clock, declare, beat):
     assert sampler.run(clock.now()) == 1
 
 
-def test_rates_of_a_queue_are_what_was_done_and_what_it_grew_by(control, clock, declare):
+def test_queue_rates_derive_from_completions_and_growth(control, clock, declare):
     declare(parse={}, store={})
     model = FlowCache(control).fresh()
     (entry,) = [socket for socket in model.sockets if socket.processor == "parse"]

@@ -15,7 +15,7 @@ from tests.cluster import until
 from tests.inbox import PATIENCE
 
 
-def test_acts_run_in_their_threads_again_and_again_until_stopped():
+def test_jobs_repeat_in_their_threads_until_stopped():
     timer = Timer(("a", "b"))
     seen: dict[str, set[int]] = {"a": set(), "b": set()}
     twice = threading.Barrier(3)
@@ -35,7 +35,7 @@ def test_acts_run_in_their_threads_again_and_again_until_stopped():
     assert seen["a"].isdisjoint(seen["b"])
 
 
-def test_what_is_due_together_is_due_at_the_same_moment() -> None:
+def test_jobs_due_together_share_one_due_time() -> None:
     timer = Timer(("a",))
     for seconds in (0.5, 1.0, 2.0, 5.0, 60.0):
         timer.every(seconds, lambda: None, thread="a")
@@ -47,7 +47,7 @@ def test_what_is_due_together_is_due_at_the_same_moment() -> None:
 
 
 @pytest.mark.parametrize("jump", [timedelta(hours=-1), timedelta(days=3650)])
-def test_a_calendar_that_is_set_stops_nothing(
+def test_changing_the_system_clock_does_not_stop_timers(
     monkeypatch: pytest.MonkeyPatch, jump: timedelta
 ) -> None:
     class Calendar(datetime):
@@ -70,7 +70,7 @@ def test_a_calendar_that_is_set_stops_nothing(
     timer.stop()
 
 
-def test_a_call_that_is_left_out_is_no_news(caplog: pytest.LogCaptureFixture) -> None:
+def test_skipped_run_is_not_logged(caplog: pytest.LogCaptureFixture) -> None:
     timer, going, left_out = Timer(("a",)), threading.Event(), threading.Event()
     timer._scheduler.add_listener(lambda _event: left_out.set(), EVENT_JOB_MAX_INSTANCES)
     timer.every(0.01, lambda: going.wait(PATIENCE), thread="a")
@@ -81,7 +81,7 @@ def test_a_call_that_is_left_out_is_no_news(caplog: pytest.LogCaptureFixture) ->
     assert caplog.records == []
 
 
-def test_an_alarm_calls_when_it_was_told_to_or_rung_and_whatever_fails(
+def test_alarm_fires_on_schedule_or_wakeup_despite_errors(
     caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("schedulerd.timer.RETRY_DELAY", 0.01)
@@ -103,7 +103,7 @@ def test_an_alarm_calls_when_it_was_told_to_or_rung_and_whatever_fails(
     assert "a failed" in caplog.text
 
 
-def test_an_alarm_that_is_rung_while_it_calls_calls_once_more() -> None:
+def test_alarm_woken_during_its_callback_fires_once_more() -> None:
     calls: SimpleQueue[None] = SimpleQueue()
     timer = Timer(())
 

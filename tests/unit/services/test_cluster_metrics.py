@@ -110,7 +110,7 @@ def test_a_token_for_one_network_sees_the_hosts_but_no_other_network(cluster: Co
     assert found["flowctl_agent_up", "h1"] == 1
 
 
-def test_a_broker_that_does_not_answer_is_a_value(
+def test_unresponsive_broker_is_reported_as_a_metric(
     cluster: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def refuse(_names: Any) -> Any:
@@ -190,7 +190,7 @@ def test_promtool_accepts_the_rules_and_the_queries_of_the_dashboard(tmp_path: P
         assert promtool("check", "rules", str(file)) == ""
 
 
-def test_a_single_failure_is_no_alert_if_only_failures_are_counted(tmp_path: Path) -> None:
+def test_single_failure_raises_no_alert_if_only_failures_are_counted(tmp_path: Path) -> None:
     counted = {"parse": {"finished": 9, "failed": 1}, "quiet": {"failed": 1, "cancelled": 0}}
     series = [
         {

@@ -28,7 +28,7 @@ def dead(control: Control) -> str:
     return DEAD
 
 
-def test_only_the_others_go_back(control: Control, dead: str) -> None:
+def test_only_dead_letters_of_uncancelled_runs_are_requeued(control: Control, dead: str) -> None:
     assert queues.retry(control, dead, []) == {QUEUE: 2}
     for ids in ([], ["a"]):
         with pytest.raises(Refused, match="a or its run was cancelled"):
@@ -36,7 +36,7 @@ def test_only_the_others_go_back(control: Control, dead: str) -> None:
     assert queues.waiting(control, [QUEUE, dead]) == {QUEUE: 2, dead: 2}
 
 
-def test_only_the_others_are_moved(control: Control, dead: str) -> None:
+def test_only_dead_letters_of_uncancelled_runs_are_moved(control: Control, dead: str) -> None:
     target = "shop.parse.rows"
     with pytest.raises(Refused, match="b or its run was cancelled"):
         queues.move(control, dead, target, ["b"])
@@ -44,12 +44,12 @@ def test_only_the_others_are_moved(control: Control, dead: str) -> None:
     assert queues.waiting(control, [target, dead]) == {target: 2, dead: 2}
 
 
-def test_a_limit_counts_those_that_go_back(control: Control, dead: str) -> None:
+def test_limit_counts_only_requeued_dead_letters(control: Control, dead: str) -> None:
     assert queues.retry(control, dead, [], limit=1) == {QUEUE: 1}
     assert [letter.id for letter in queues.peek(control, QUEUE)] == ["c"]
 
 
-def test_those_left_out_are_reported(control: Control, dead: str) -> None:
+def test_skipped_dead_letters_are_reported(control: Control, dead: str) -> None:
     queues.retry(control, dead, [])
     assert left_out(control, dead) == (
         "2 dead letters left out: cancelled, or of a cancelled run; `flowctl replay a` runs such a call again"

@@ -52,7 +52,7 @@ def test_hosts_of_several_groups_are_named_once(control: Control) -> None:
     assert len(addresses.meant(control.settings, found)) == 2
 
 
-def test_an_unknown_group_says_where_to_declare_it(control: Control) -> None:
+def test_unknown_group_error_shows_where_to_declare_it(control: Control) -> None:
     with pytest.raises(NotFound, match=r'group "gpus" not found .did you mean "gpu"') as unknown:
         members(control, ["@gpus"])
     assert "hosts.toml: gpus = [" in unknown.value.remedy

@@ -53,7 +53,7 @@ def test_without_limits_all_cpus_of_the_cpuset_count(proc: Proc) -> None:
 @pytest.mark.parametrize(
     ("quota", "cpus"), [("max", 16), ("150000", 2), ("20000", 1), ("9900000", 16)]
 )
-def test_a_container_with_version_2(proc: Proc, quota: str, cpus: int) -> None:
+def test_container_with_cgroup_v2(proc: Proc, quota: str, cpus: int) -> None:
     proc.join("0::/")
     proc.put("cgroup2/cpu.max", f"{quota} 100000\n")
     proc.put("cgroup2/memory.max", f"{GIB}\n")
@@ -70,7 +70,7 @@ def test_the_least_limit_of_all_groups_above_counts(proc: Proc) -> None:
     assert (usable_cpus(proc.proc), memory_limit(proc.proc)) == (3, 2 * GIB)
 
 
-def test_a_container_with_version_1_mounts_only_its_own_group(proc: Proc) -> None:
+def test_container_with_cgroup_v1_mounts_only_its_own_group(proc: Proc) -> None:
     own = "/docker/5c1f"
     proc.join(f"4:memory:{own}", own, "cgroup", "rw,memory")
     proc.join(f"3:cpuacct,cpu:{own}", own, "cgroup", "rw,cpuacct,cpu")
@@ -81,7 +81,7 @@ def test_a_container_with_version_1_mounts_only_its_own_group(proc: Proc) -> Non
     assert (usable_cpus(proc.proc), memory_limit(proc.proc)) == (4, GIB)
 
 
-def test_version_1_without_limits(proc: Proc) -> None:
+def test_cgroup_v1_without_limits(proc: Proc) -> None:
     proc.join("4:memory:/user", "/", "cgroup", "rw,memory")
     proc.join("3:cpu:/", "/", "cgroup", "rw,cpu")
     proc.put("memory/user/memory.limit_in_bytes", f"{UNLIMITED}\n")

@@ -130,7 +130,7 @@ def test_schedulers_are_upgraded_when_the_other_hosts_work(monkeypatch: pytest.M
     assert hosts.runs == {"a": OLD, "b": OLD}
 
 
-def test_a_host_that_cannot_return_says_why(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_host_that_cannot_roll_back_reports_the_reason(monkeypatch: pytest.MonkeyPatch) -> None:
     hosts = Hosts(monkeypatch)
 
     def lose(*_: object) -> None:
@@ -142,7 +142,7 @@ def test_a_host_that_cannot_return_says_why(monkeypatch: pytest.MonkeyPatch) -> 
     assert outcome.said == f"the connection was lost; returning to {OLD} failed: cannot reach a"
 
 
-def test_a_host_that_is_away_does_not_end_the_upgrade(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unreachable_host_does_not_end_the_upgrade(monkeypatch: pytest.MonkeyPatch) -> None:
     hosts = Hosts(monkeypatch, away="b")
     assert [each.done for each in hosts.upgrade("a", "b", "c")] == [
         "upgraded",

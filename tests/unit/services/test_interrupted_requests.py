@@ -78,7 +78,7 @@ def test_the_next_leader_repeats_no_change(
     assert waiting(control) == {SOURCE: 2, TARGET: 0, BIN: 0}
 
 
-def test_the_next_leader_finishes_what_may_be_repeated(control: Control) -> None:
+def test_next_leader_finishes_repeatable_requests(control: Control) -> None:
     for act, expected in (
         (lambda queues: [message.id for message in queues.peek(SOURCE)], ["1", "2"]),
         (lambda queues: queues.locate("2", [SOURCE]).ahead, 1),

@@ -32,7 +32,7 @@ def test_the_encoding_is_that_of_the_bytes(encoding: str) -> None:
         (b'\n"caf\xe9"', 'line 2, column 5: the byte 0xE9 ("é" in Windows-1252)', "--bytes"),
     ],
 )
-def test_what_is_no_json_is_refused_with_its_cause(
+def test_invalid_json_is_rejected_with_its_cause(
     text: str | bytes, reason: str, remedy: str
 ) -> None:
     with pytest.raises(InvalidInput) as caught:

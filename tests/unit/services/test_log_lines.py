@@ -57,13 +57,13 @@ def test_colours_do_not_hide_words(control: Control, grep: str) -> None:
     assert texts(control) == ["error: disk full", "stray"]
 
 
-def test_the_name_of_a_socket_finds_what_it_printed_at_once(control: Control) -> None:
+def test_socket_name_finds_its_output_immediately(control: Control) -> None:
     write(control, printed("mine") + printed("other", socket="parse.tick"))
     assert texts(control, "parse.rows") == ["mine"]
     assert texts(control, "parse") == ["mine", "other"]
 
 
-def test_a_span_holds_what_was_printed_in_it(control: Control) -> None:
+def test_time_range_contains_the_lines_printed_in_it(control: Control) -> None:
     at = [NOW + timedelta(seconds=second) for second in range(4)]
     write(control, "".join(printed(f"at {n}", moment) for n, moment in enumerate(at)))
     found = logs.read(control, logs.Filter(since=at[1], until=at[2]))

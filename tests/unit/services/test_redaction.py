@@ -82,7 +82,7 @@ def test_the_path_of_a_webhook_is_a_secret(tmp_path: Path) -> None:
     assert redactor.text(" ".join(settings.adaptors)) == "webhook+https://***#task"
 
 
-def test_switches_in_the_environment_are_no_secrets(tmp_path: Path) -> None:
+def test_boolean_environment_values_are_not_secrets(tmp_path: Path) -> None:
     environ = {"TOKENIZERS_PARALLELISM": "false", "APP_TOKEN": "abc123"}
     redactor = Redactor(of_machine(load({"FLOWCTL_HOME": str(tmp_path)}), environ))
     assert redactor.text("it is false for abc123") == "it is false for ***"

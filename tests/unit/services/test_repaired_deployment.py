@@ -13,7 +13,7 @@ from tests import stores
 from tests.inbox import PATIENCE
 
 
-def test_an_error_from_before_does_not_outlive_its_repair(control: Control) -> None:
+def test_earlier_error_is_cleared_by_its_repair(control: Control) -> None:
     fleet = control.store.fleet
     spec = stores.shop(processors=(stores.processor("parse", "rows"),), plugs=())
     stores.apply(control.store, spec)

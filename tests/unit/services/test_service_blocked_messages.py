@@ -86,7 +86,7 @@ LIMITED = (SocketSpec(name="do", task="do", queue=QueueLimits(max_length=2)),)
         (lambda control: stores.apply(control.store, NetworkSpec(name="shop")), "socket or plug was"),
     ],
 )  # fmt: skip
-def test_what_holds_messages_up_is_named(control: Control, act: Act, why: str) -> None:
+def test_causes_of_blocked_messages_are_reported(control: Control, act: Act, why: str) -> None:
     declare(control)
     serve(control)
     control.broker.publish([stores.outgoing(name, QUEUE) for name in "ab"])

@@ -11,7 +11,7 @@ from flowctl.services.queues import bulk_move
 from tests.stores import message
 
 
-def test_all_is_moved_in_slices_and_told_between_them(
+def test_bulk_move_runs_in_batches_and_reports_progress(
     control: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(bulk_move, "SLICE", 4)

@@ -19,7 +19,7 @@ def control(control: Control) -> Control:
     return control
 
 
-def test_the_first_send_to_a_socket_has_a_payload_that_no_queue_takes(control: Control) -> None:
+def test_first_send_with_an_unpublishable_payload_delivers_the_others(control: Control) -> None:
     socket = sockets.find(control, "store.save")
     payloads = [Payload(body=b"1"), Payload(body=b"2", content_type="x" * 70_000)]
     with pytest.raises(PublishFailed) as caught:
@@ -31,6 +31,6 @@ def test_the_first_send_to_a_socket_has_a_payload_that_no_queue_takes(control: C
 
 
 @pytest.mark.parametrize("text", ["1e999", '["\\ud800"]', "NaN", "{", b"\xff"])
-def test_what_cannot_travel_as_json_is_refused(text: str | bytes) -> None:
+def test_non_json_value_is_rejected(text: str | bytes) -> None:
     with pytest.raises(InvalidInput, match="not JSON"):
         calls.json_payload(text)

@@ -37,7 +37,7 @@ def test_a_run_is_found_by_its_id_and_by_those_of_its_calls(control: Control) ->
     assert cancelled(gone) == "run first cancelled: 1 call; none of its calls will start"
 
 
-def test_what_nobody_has_heard_of_yet_may_be_queued(control: Control) -> None:
+def test_unknown_call_may_still_be_queued(control: Control) -> None:
     sent = CallId(new_id())
     assert cancellations.cancel_run(control, sent).run_id == sent
     assert control.store.traffic.cancels.are_dropped([sent]) == {sent}
@@ -67,7 +67,7 @@ def test_a_failure_of_a_cancelled_run_is_replayed_not_retried(control: Control) 
     assert "flowctl replay bad" in caught.value.remedy
 
 
-def test_who_may_only_read_ends_nothing(tmp_path: Path) -> None:
+def test_read_only_user_cannot_cancel(tmp_path: Path) -> None:
     settings = load({"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_READONLY": "1"})
     settings.paths.make()
     with open_control(settings, name="test") as control, pytest.raises(Denied):

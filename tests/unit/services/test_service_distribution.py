@@ -12,13 +12,13 @@ def describe(folder: Path, name: str, program: str) -> None:
     (info / "entry_points.txt").write_text(f"[console_scripts]\n{program} = flowctl:main\n")
 
 
-def test_this_installation_does_not_intrude_on_itself() -> None:
+def test_own_installation_is_not_a_conflict() -> None:
     assert distribution.installed() is not None
     assert list(distribution.conflicting_distributions()) == []
 
 
 @pytest.mark.parametrize("name", ["flowctl", "somebody-elses"])
-def test_another_distribution_with_a_program_of_ours_is_found(
+def test_other_distribution_with_a_conflicting_program_is_detected(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, name: str
 ) -> None:
     describe(tmp_path, name, "flowctl")

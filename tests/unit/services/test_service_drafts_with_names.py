@@ -71,7 +71,7 @@ def test_a_refused_change_renames_nothing(control: Control) -> None:
     assert names(control) == {"read", "store", "mail"}
 
 
-def test_a_change_in_the_meantime_prevents_all_of_it(control: Control) -> None:
+def test_concurrent_change_prevents_the_whole_draft(control: Control) -> None:
     planned = drafts.plan(control, renamed(described(begun(control), "mail"), "parse", "read"))
     processors.scale(control, "shop/store", "7")
     with pytest.raises(Conflict, match="revision"):
@@ -99,14 +99,14 @@ def test_a_name_passes_from_one_processor_to_another_and_back(control: Control) 
     assert recipes.present(control, "shop")[0] == present
 
 
-def test_what_another_user_renamed_in_the_same_way_is_skipped(control: Control) -> None:
+def test_identical_rename_by_another_user_is_skipped(control: Control) -> None:
     draft = described(renamed(begun(control), "store", "depot"), "depot")
     renaming.rename_processor(control, "shop/store", "depot")
     assert "1 changed" in drafts.apply(control, drafts.plan(control, draft))
     assert names(control) == {"parse", "depot", "mail"}
 
 
-def test_it_is_one_change_in_the_history(control: Control) -> None:
+def test_draft_with_renames_is_one_history_entry(control: Control) -> None:
     before = change_log.history(control, "shop")
     draft = described(renamed(begun(control), "store", "depot"), "mail")
     drafts.apply(control, drafts.plan(control, draft))

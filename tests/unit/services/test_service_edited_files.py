@@ -134,7 +134,7 @@ def test_a_silent_agent_is_named_and_does_not_hold_the_plan_up(
     assert control.store.requests.open(FOR_AGENTS, control.clock.now()) == []
 
 
-def test_questions_about_logs_are_answered_as_before(
+def test_log_requests_are_still_answered(
     control: Control, spec: NetworkSpec, tmp_path: Path
 ) -> None:
     host = Host(control, tmp_path, "h1", "a = 1")

@@ -55,7 +55,7 @@ def test_a_plug_is_edited_within_its_network_and_messages_are_counted(control: C
     assert planned.waiting == {"shop.parse.do-store.do": 1}
 
 
-def test_complaints_name_the_lines_of_the_page(control: Control) -> None:
+def test_errors_name_the_lines_of_the_edited_text(control: Control) -> None:
     draft = edit(
         editing.draft(control, "processor", "shop/parse"), "concurrency: 2", "concurency: 2"
     )
@@ -70,7 +70,7 @@ def test_complaints_name_the_lines_of_the_page(control: Control) -> None:
     assert len(planned.changes.changes) == 1
 
 
-def test_what_changed_meanwhile_is_not_written_over(control: Control) -> None:
+def test_concurrent_change_is_not_overwritten(control: Control) -> None:
     draft = edit(
         editing.draft(control, "processor", "shop/parse"), "concurrency: 2", "concurrency: 5"
     )
@@ -86,7 +86,7 @@ def test_what_changed_meanwhile_is_not_written_over(control: Control) -> None:
     assert processors.find(control, "shop/parse").spec.cpus == 7
 
 
-def test_a_change_that_was_made_of_an_older_look_is_refused(control: Control) -> None:
+def test_change_based_on_a_stale_read_is_rejected(control: Control) -> None:
     old = processors.find(control, "shop/parse").spec
     (socket,) = old.sockets
     late = network_edits.with_processor_changed(old, structs.replace(old, timeout=9.0))
@@ -108,7 +108,7 @@ def test_a_change_that_was_made_of_an_older_look_is_refused(control: Control) ->
     assert (present.cpus, present.sockets) == (5, (timed,))
 
 
-def test_what_others_change_while_an_edit_is_made_is_not_taken_back(control: Control) -> None:
+def test_changes_by_others_during_an_edit_are_not_reverted(control: Control) -> None:
     def change(network: NetworkSpec) -> NetworkSpec:
         processors.scale(control, "shop/store", "9")
         return structs.replace(network, strategy="EFFICIENT")
@@ -126,7 +126,7 @@ def test_what_others_change_while_an_edit_is_made_is_not_taken_back(control: Con
         ("  parse:", "  other:", "can only contain processor parse"),
     ],
 )
-def test_a_text_is_about_its_object_alone(
+def test_edited_text_may_change_only_its_object(
     control: Control, before: str, after: str, said: str
 ) -> None:
     draft = edit(editing.draft(control, "processor", "shop/parse"), before, after)
@@ -135,12 +135,12 @@ def test_a_text_is_about_its_object_alone(
     assert said in caught.value.problems[0].message
 
 
-def test_what_means_the_same_changes_nothing(control: Control) -> None:
+def test_equivalent_text_changes_nothing(control: Control) -> None:
     draft = editing.draft(control, "network", "shop")
     with pytest.raises(Refused, match="nothing was changed"):
         editing.planned(control, draft.changed(f"{draft.page}\n\n"))
 
 
-def test_what_stands_in_no_recipe_cannot_be_edited(control: Control) -> None:
+def test_object_outside_any_recipe_cannot_be_edited(control: Control) -> None:
     with pytest.raises(InvalidInput, match="cannot edit a"):
         editing.draft(control, "agent", "h1")

@@ -131,13 +131,13 @@ def test_undo_and_restore_bring_back_the_copies(control: Control) -> None:
     assert (names(), recipes.export(control, "shop")) == (every, recipe)
 
 
-def test_it_does_not_delay_others(control: Control) -> None:
+def test_embedded_network_does_not_delay_others(control: Control) -> None:
     assert health.check_desired(processors.find(control, "shop/pay")).done
     _, reasons = why.why(control, "shop/pay")
     assert {reason.text.partition(":")[0] for reason in reasons} == {"pay-book", "pay-till"}
 
 
-def test_its_sockets_can_be_called(control: Control) -> None:
+def test_sockets_of_an_embedded_network_can_be_called(control: Control) -> None:
     found = sockets.find(control, "shop/pay.charge")
     assert isinstance(found, EntrySocket)
     assert (found.name, found.exits) == ("pay-till.charge", ("pay-book.write",))

@@ -80,7 +80,7 @@ def end(
     return done.call
 
 
-def test_the_result_by_id_is_what_left_the_network(control: Control) -> None:
+def test_result_by_id_is_the_network_output(control: Control) -> None:
     pending = sent(control)
     (call_id,) = pending.ids
     assert RecordedCall(call_id).poll(control) is None
@@ -95,7 +95,7 @@ def test_the_result_by_id_is_what_left_the_network(control: Control) -> None:
         assert (answer.socket, answer.result.body) == ("vat-sum.add", b"214")
 
 
-def test_a_record_that_appears_during_a_poll_is_no_result(
+def test_record_that_appears_during_a_poll_is_not_taken_for_the_result(
     control: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     pending, find = sent(control), calls.find
@@ -147,7 +147,7 @@ def test_no_call_waits_for_results_that_are_not_recorded(control: Control) -> No
     assert entry.queue not in control.broker.depth([entry.queue])
 
 
-def test_a_value_that_waits_in_a_join_is_no_outcome(control: Control) -> None:
+def test_value_waiting_in_a_join_is_not_an_outcome(control: Control) -> None:
     pending = sent(control)
     end(control, pending, "vat-rate.find", b"7", outputs=1)
     end(control, pending, "vat-sum.add", status=CallStatus.WAITING)
@@ -161,7 +161,7 @@ def test_a_value_that_waits_in_a_join_is_no_outcome(control: Control) -> None:
 
 
 @pytest.mark.parametrize("error", ["", "ValueError"])
-def test_skipped_positions_are_no_failure(control: Control, error: str) -> None:
+def test_skipped_positions_are_not_failures(control: Control, error: str) -> None:
     pending = sent(control)
     end(control, pending, "vat-rate.find", b"7", outputs=1)
     end(control, pending, "vat-sum.add", status=CallStatus.CANCELLED, failure="skipped")

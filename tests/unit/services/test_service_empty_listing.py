@@ -23,7 +23,7 @@ def control(tmp_path: Path) -> Iterator[Control]:
         yield made.control
 
 
-def test_what_exists_may_have_nothing(control: Control) -> None:
+def test_existing_object_may_have_an_empty_listing(control: Control) -> None:
     empty_listing.check(control, "worker", Selection(processor="parse"))
 
 
@@ -36,13 +36,13 @@ def test_what_exists_may_have_nothing(control: Control) -> None:
         Selection(calls=CallFilter(run_id="none")),
     ],
 )
-def test_what_does_not_exist_is_told(control: Control, which: Selection) -> None:
+def test_missing_object_is_reported(control: Control, which: Selection) -> None:
     with pytest.raises(NotFound, match="none"):
         empty_listing.check(control, "call", which)
 
 
 @pytest.mark.parametrize(("place", "is_told"), [(LINE, True), ("context lab", False)])
-def test_a_network_is_checked_where_it_was_just_said(
+def test_network_existence_check_depends_on_where_it_was_selected(
     control: Control, place: str, is_told: bool
 ) -> None:
     settings = replace(control.settings, network="none", origin={"network": place})

@@ -64,7 +64,7 @@ def hold(control: Control, count: int) -> None:
     control.broker.publish([outgoing(f"m{n}", QUEUE) for n in range(count)])
 
 
-def test_a_flow_at_rest_moves_nothing(control: Control) -> None:
+def test_idle_flow_has_zero_rates(control: Control) -> None:
     found = measured(control)
     plug = found.overlay.plugs[PLUG]
     assert (plug.depth, plug.in_rate, plug.out_rate, plug.trend) == (0, 0.0, 0.0, Trend.STEADY)
@@ -88,7 +88,7 @@ def test_a_flow_that_has_just_begun_is_measured_since_then(control: Control) -> 
     assert measured(control).overlay.plugs[PLUG].out_rate == pytest.approx(4.0)
 
 
-def test_what_arrives_is_what_leaves_and_what_the_queue_gained(control: Control) -> None:
+def test_arrival_rate_is_departure_rate_plus_queue_growth(control: Control) -> None:
     work(control, 19, socket="store.save", plug=PLUG)
     begin(control)
     hold(control, 15)
@@ -108,7 +108,7 @@ def test_failures_of_a_processor_are_counted(control: Control) -> None:
     assert overlay.processors["store"].wanted == 2
 
 
-def test_what_waits_for_a_processor_without_cpus_is_told(control: Control) -> None:
+def test_backlog_of_a_processor_with_zero_concurrency_is_reported(control: Control) -> None:
     hold(control, 5)
     found = measured(control)
     assert found.limit is not None
@@ -116,7 +116,7 @@ def test_what_waits_for_a_processor_without_cpus_is_told(control: Control) -> No
     assert found.overlay.processors["store"].limiting
 
 
-def test_a_focus_keeps_what_is_near(control: Control) -> None:
+def test_focus_keeps_nearby_vertices(control: Control) -> None:
     whole = control.store.flows.topology("shop")
     alone = flow_graphs.graph(whole, GraphSelection(focus="parse", hops=0))
     assert [vertex.name for vertex in alone.vertices] == ["parse"]
@@ -124,7 +124,7 @@ def test_a_focus_keeps_what_is_near(control: Control) -> None:
     assert {vertex.name for vertex in both.vertices} == {"parse.rows", "store.save"}
 
 
-def test_a_focus_that_is_not_there_names_the_nearest(control: Control) -> None:
+def test_unknown_focus_suggests_the_nearest_name(control: Control) -> None:
     whole = control.store.flows.topology("shop")
     with pytest.raises(NotFound) as caught:
         flow_graphs.graph(whole, GraphSelection(focus="prase"))

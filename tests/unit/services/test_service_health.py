@@ -18,7 +18,7 @@ from tests import stores
 from tests.inbox import PATIENCE
 
 
-def test_a_status_after_a_wait_says_what_the_wait_found(control: Control) -> None:
+def test_status_after_a_wait_matches_the_wait_result(control: Control) -> None:
     store = control.store
     stores.apply(store, stores.shop())
     stores.beat(store, "h1")
@@ -64,7 +64,7 @@ def beat_worker(control: Control, processor: str, cpus: int) -> None:
     )  # fmt: skip
 
 
-def test_messages_that_nobody_reads_any_more_are_a_problem(control: Control) -> None:
+def test_messages_without_a_consumer_are_a_problem(control: Control) -> None:
     stores.apply(control.store, stores.shop())
     control.broker.declare([QueueSpec(name="shop.parse.rows-store.save")])
     control.broker.publish([stores.outgoing("1", "shop.parse.rows-store.save")])
@@ -77,7 +77,7 @@ def test_messages_that_nobody_reads_any_more_are_a_problem(control: Control) -> 
     )
 
 
-def test_a_wait_for_cpus_that_are_not_there_says_what_is_lacking(control: Control) -> None:
+def test_wait_reports_missing_slots(control: Control) -> None:
     store = control.store
     stores.apply(store, stores.shop())
     stores.beat(store, "h1")
@@ -95,7 +95,7 @@ def test_a_wait_for_cpus_that_are_not_there_says_what_is_lacking(control: Contro
     assert health.unserved(control, "shop", "store") == ""
 
 
-def test_a_wait_says_when_nobody_would_see_to_it(control: Control) -> None:
+def test_wait_reports_when_no_daemon_can_fulfil_it(control: Control) -> None:
     stores.apply(control.store, stores.shop())
     with pytest.raises(TimedOut, match="; no active scheduler") as caught:
         health.await_network(control, "shop", timeout=0.01)
@@ -106,7 +106,7 @@ def test_a_wait_says_when_nobody_would_see_to_it(control: Control) -> None:
         health.await_network(control, "shop", timeout=0.01)
 
 
-def test_a_network_that_is_not_there_is_a_problem(control: Control) -> None:
+def test_missing_network_is_a_problem(control: Control) -> None:
     stores.apply(control.store, stores.shop())
     assert status.read(control, "shpo").problems[0].startswith('network "shpo" not found')
 

@@ -40,13 +40,13 @@ def settings(home: Path, **environ: str) -> Settings:
         ("FLOWCTL_BROKER", "amqp://me:secret@127.0.0.1:5672/"),
     ],
 )
-def test_servers_of_this_machine_alone_are_refused(tmp_path: Path, name: str, url: str) -> None:
+def test_local_only_server_addresses_are_rejected(tmp_path: Path, name: str, url: str) -> None:
     with pytest.raises(Refused, match="h1 cannot reach the") as refused:
         host_install.check_shared(settings(tmp_path, **SERVERS | {name: url}), [FAR])
     assert "secret" not in str(refused.value)
 
 
-def test_servers_that_others_reach_are_taken(tmp_path: Path) -> None:
+def test_remotely_reachable_servers_are_accepted(tmp_path: Path) -> None:
     host_install.check_shared(settings(tmp_path, **SERVERS), [FAR])
     here = {name: url.replace("@db", "@127.0.0.1") for name, url in SERVERS.items()}
     host_install.check_shared(settings(tmp_path, **here), [Address(address="me@localhost:2222")])
@@ -65,7 +65,7 @@ def test_a_host_is_described_once(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "words", [["h1", "h1"], ["root@-oUser=x"], ["-oUser=x@h1"], ["[-oUser=x]"], [""]]
 )
-def test_what_is_no_host_is_refused(tmp_path: Path, words: list[str]) -> None:
+def test_invalid_host_is_rejected(tmp_path: Path, words: list[str]) -> None:
     with pytest.raises(InvalidInput):
         addresses.meant(settings(tmp_path), words)
 
@@ -85,7 +85,7 @@ def test_a_host_that_fails_does_not_hold_up_the_others() -> None:
     assert told == [("h1", "error: cannot reach h1"), ("h1", "try: ssh h1")]
 
 
-def test_a_mistake_of_ours_is_no_failure_of_a_host() -> None:
+def test_internal_error_is_not_a_host_failure() -> None:
     with pytest.raises(ZeroDivisionError):
         host_install.on_each([FAR], lambda _host: HostOutcome("", str(1 // 0)), lambda *_: None)
 
@@ -125,7 +125,7 @@ def test_an_installation_is_packed_the_same_every_time(
         ("", Unavailable, "cannot reach me@h1:2222: no login within 20 s", "ssh"),
     ],
 )  # fmt: skip
-def test_errors_of_ssh_say_what_to_do(
+def test_ssh_errors_suggest_a_remedy(
     said: str, kind: type[FlowError], message: str, remedy: str
 ) -> None:
     error = ssh.explain(said, "me@h1:2222")
@@ -137,7 +137,7 @@ def test_errors_of_ssh_say_what_to_do(
 @pytest.mark.parametrize(
     ("pid", "said"), [(0, "agent h1 ended: no database"), (7, "agent h1 has not registered")]
 )
-def test_an_agent_that_does_not_register_says_why(
+def test_agent_that_fails_to_register_reports_the_reason(
     monkeypatch: pytest.MonkeyPatch, pid: int, said: str
 ) -> None:
     there = Resident(agent="h1", keeper="nobody", release="r", pid=pid, sentence="no database")

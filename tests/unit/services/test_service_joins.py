@@ -79,7 +79,7 @@ def scatter(control: Control, index: int) -> None:
     control.store.traffic.joins.arrive([Arrival(slot=slot, call=made, mode="gather", total=3)])
 
 
-def test_a_listing_says_what_waits_and_what_is_missing(control: Control) -> None:
+def test_listing_shows_waiting_and_missing_arguments(control: Control) -> None:
     wait(control, "l1", "left", 7)
     wait(control, "l2", "left", 3)
     scatter(control, 0)
@@ -92,7 +92,7 @@ def test_a_listing_says_what_waits_and_what_is_missing(control: Control) -> None
     assert (gather.waiting, gather.missing) == ({"values": 2}, ("1 of 3",))
 
 
-def test_every_key_is_a_join_of_its_own(control: Control) -> None:
+def test_each_key_is_a_separate_join(control: Control) -> None:
     wait(control, "l1", "left", 1, key="run1")
     wait(control, "r1", "right", 2, key="run2")
     first, second = joins.listed(control, "shop")
@@ -106,7 +106,7 @@ def test_every_key_is_a_join_of_its_own(control: Control) -> None:
     assert "store.save@run" in str(caught.value)
 
 
-def test_a_socket_without_values_says_what_it_waits_for(control: Control) -> None:
+def test_socket_without_values_lists_the_expected_arguments(control: Control) -> None:
     assert joins.listed(control) == []
     sheet = kinds.sheet(control, "socket", "store.save")
     (joined,) = sheet.document["joins"]
@@ -115,7 +115,7 @@ def test_a_socket_without_values_says_what_it_waits_for(control: Control) -> Non
     assert not kinds.sheet(control, "socket", "parse.rows").document["joins"]
 
 
-def test_a_sheet_holds_the_values(control: Control) -> None:
+def test_detail_view_contains_the_values(control: Control) -> None:
     wait(control, "l1", "left", 1)
     sheet = kinds.sheet(control, "join", "store.save")
     assert sheet.document["values"] == [
@@ -124,7 +124,7 @@ def test_a_sheet_holds_the_values(control: Control) -> None:
     assert kinds.page(control, "join").names == ("store.save",)
 
 
-def test_plugs_are_looked_through_once_for_all_joins_of_a_socket(
+def test_plugs_are_scanned_once_for_all_joins_of_a_socket(
     control: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     looks: list[str] = []

@@ -37,7 +37,7 @@ def test_a_run_of_many_calls_does_not_hide_the_others(
 
 @pytest.mark.parametrize("name", ["no/such", "no/such/one", "/", "a/"])
 @pytest.mark.parametrize("kind", KINDS)
-def test_an_unknown_name_is_an_error_for_people(control: Control, kind: str, name: str) -> None:
+def test_unknown_name_gives_a_user_facing_error(control: Control, kind: str, name: str) -> None:
     apply(control.store, shop())
     with pytest.raises((NotFound, InvalidInput)) as caught:
         kinds.sheet(control, kind, name)

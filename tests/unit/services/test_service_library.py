@@ -86,7 +86,7 @@ def test_canvases_follow_new_names(user: Control) -> None:
     assert made.canvas == '"x-parse.rows" | "x-store.save"(limit=2)'
 
 
-def test_plugs_to_others_stay_behind(user: Control) -> None:
+def test_plugs_to_other_processors_are_not_saved(user: Control) -> None:
     library.add(user, "half", ["parse"])
     assert library.find(user, "half").recipe.plugs == ()
     plug = PlugSpec(source="parse.tick", target="store.save", name="ticks")

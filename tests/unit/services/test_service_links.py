@@ -70,7 +70,7 @@ def test_undo_needs_rights_in_both_networks(control: Control) -> None:
     assert len(control.store.flows.plugs("shop")) == 1
 
 
-def test_who_sees_one_network_cannot_remove_what_others_are_connected_with(
+def test_user_of_one_network_cannot_remove_objects_linked_to_others(
     control: Control,
 ) -> None:
     link(control, TO)
@@ -131,7 +131,7 @@ def test_queues_and_ends_of_both_directions(control: Control) -> None:
     assert (made.links, control.store.flows.plugs("test")) == ((back.name, to.name), [])
 
 
-def test_a_private_run_leaves_them_out() -> None:
+def test_private_run_omits_links() -> None:
     spec = shop(plugs=(TO, BACK))
     assert run_recipe.sources(spec) == ["parse.rows", "parse.tick", "store.save"]
     assert run_recipe.sinks(spec) == ["parse.rows", "parse.tick", "store.save"]

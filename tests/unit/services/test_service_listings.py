@@ -78,7 +78,7 @@ def test_runs_are_listed_once_each(control: Control) -> None:
     assert found == ["r010", *(f"r{n:03}" for n in reversed(range(COUNT)) if n != 10)]
 
 
-def test_events_are_those_that_there_were(control: Control) -> None:
+def test_event_listing_is_a_consistent_snapshot(control: Control) -> None:
     def event() -> Event:
         return Event(
             id=0, at=NOON, kind="agent", object="a", action="status", note="", network="", run_id=""

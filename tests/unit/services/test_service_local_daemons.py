@@ -40,7 +40,7 @@ def test_a_member_is_alive_while_its_process_is(sleeper: local_daemons.Member) -
     assert not local_daemons.is_alive(sleeper), "a zombie does not run"
 
 
-def test_another_process_with_the_same_pid_is_a_stranger(sleeper: local_daemons.Member) -> None:
+def test_process_with_a_reused_pid_is_not_a_member(sleeper: local_daemons.Member) -> None:
     stranger = msgspec.structs.replace(sleeper, started="1")
     local_daemons.signal_member(stranger, signal.SIGKILL)
     assert local_daemons.is_alive(sleeper)
@@ -63,7 +63,7 @@ def test_stopping_ends_members_and_forgets_them(
     assert local_daemons.recorded(paths) == []
 
 
-def test_who_still_runs_stays_on_record_when_another_is_stopped(
+def test_running_member_stays_recorded_when_another_is_stopped(
     sleeper: local_daemons.Member, tmp_path: Path
 ) -> None:
     paths = load({"FLOWCTL_HOME": str(tmp_path)}).paths
@@ -78,7 +78,7 @@ def test_who_still_runs_stays_on_record_when_another_is_stopped(
     ("agents", "cpus", "is_refused"),
     [((), 0, False), (("a1",), 8, False), (("a1", "a2"), 0, True), ((), 4, True)],
 )
-def test_what_runs_is_no_answer_to_who_asks_for_something_else(
+def test_running_daemons_with_other_options_are_a_conflict(
     sleeper: local_daemons.Member,
     tmp_path: Path,
     agents: tuple[str, ...],
@@ -94,14 +94,14 @@ def test_what_runs_is_no_answer_to_who_asks_for_something_else(
         local_daemons.check_same_options(paths, agents, cpus)
 
 
-def test_a_damaged_record_is_no_record(tmp_path: Path) -> None:
+def test_damaged_record_is_ignored(tmp_path: Path) -> None:
     paths = load({"FLOWCTL_HOME": str(tmp_path)}).paths
     paths.make()
     local_daemons.record_file(paths).write_text("{")
     assert local_daemons.recorded(paths) == []
 
 
-def test_the_last_words_of_a_daemon(tmp_path: Path, sleeper: local_daemons.Member) -> None:
+def test_last_output_of_a_daemon(tmp_path: Path, sleeper: local_daemons.Member) -> None:
     log = tmp_path / "a.log"
     log.write_text("first\nwhy it ended\n\n")
     assert (
@@ -110,9 +110,7 @@ def test_the_last_words_of_a_daemon(tmp_path: Path, sleeper: local_daemons.Membe
     assert local_daemons.last_words(sleeper) == "it wrote no log"
 
 
-def test_who_waited_in_vain_for_a_start_is_sent_to_the_doctor(
-    sleeper: local_daemons.Member, tmp_path: Path
-) -> None:
+def test_start_timeout_suggests_doctor(sleeper: local_daemons.Member, tmp_path: Path) -> None:
     settings = load({"FLOWCTL_HOME": str(tmp_path)})
     settings.paths.make()
     with open_control(settings, name="test") as control:

@@ -25,7 +25,7 @@ def record(second: int, message: str, **more: object) -> str:
     )
 
 
-def test_records_and_what_follows_them() -> None:
+def test_log_records_and_their_continuation_lines() -> None:
     text = "\n".join(
         ["stray", record(1, "one", pid=7), "Traceback ...", record(2, "two", level="error")]
     )
@@ -43,7 +43,7 @@ def test_a_traceback_in_a_record_is_lines() -> None:
     assert [line.text for line in lines] == ["it broke", "a", "b"]
 
 
-def test_json_that_is_no_record_is_text() -> None:
+def test_json_that_is_not_a_record_is_treated_as_text() -> None:
     assert [line.text for line in logs.parse("w", '{"a": 1}\n{broken', NOW)] == [
         '{"a": 1}',
         "{broken",
@@ -76,7 +76,7 @@ def test_the_logs_of_one_network_are_those_of_its_workers_and_of_the_daemons(
         assert found == [*daemons, "h.org.shop.p.worker.1"]
 
 
-def test_a_name_that_nothing_has_is_told_with_the_nearest(control: Control) -> None:
+def test_unknown_name_is_reported_with_a_suggestion(control: Control) -> None:
     stores.apply(control.store, stores.shop())
     error = logs.missing(control, ["pasre"], [])
     assert error is not None
@@ -84,13 +84,13 @@ def test_a_name_that_nothing_has_is_told_with_the_nearest(control: Control) -> N
     assert logs.missing(control, ["parse", "parse.rows", "schedulerd"], []) is None
 
 
-def test_what_is_gone_is_found_in_the_lines_that_it_left(control: Control) -> None:
+def test_deleted_object_is_found_in_its_log_lines(control: Control) -> None:
     left = [logs.Line(at=NOW, source="old.work", level="print", text="hello")]
     assert logs.missing(control, ["old"], left) is None
     assert logs.missing(control, ["old", "older"], left) is not None
 
 
-def test_what_a_function_printed_belongs_to_its_socket() -> None:
+def test_function_output_belongs_to_its_socket() -> None:
     text = record(1, "hello", call="c1", run="r1", socket="price.total", stream="stdout")
     (line,) = logs.parse("h.shop.price.worker.1", text, NOW)
     assert (line.source, line.level, line.text, line.call_id) == (
@@ -101,7 +101,7 @@ def test_what_a_function_printed_belongs_to_its_socket() -> None:
     )
 
 
-def test_a_name_means_what_is_of_it_and_what_daemons_say_of_it(tmp_path: Path) -> None:
+def test_name_matches_its_own_lines_and_daemon_lines_about_it(tmp_path: Path) -> None:
 
     settings = load({"FLOWCTL_HOME": str(tmp_path)})
     settings.paths.make()

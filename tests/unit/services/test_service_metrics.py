@@ -39,7 +39,7 @@ def test_the_messages_that_wait_for_a_processor_are_those_of_all_its_queues(
     assert set(found["calls"].values) == {None}
 
 
-def test_a_processor_that_stands_for_a_network_has_the_metrics_of_its_copies(
+def test_embedded_network_has_the_metrics_of_its_copies(
     control: Control,
 ) -> None:
     stores.apply(control.store, stores.shop())

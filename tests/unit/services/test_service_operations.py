@@ -18,7 +18,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import network_edits, undo
 from flowctl.services.operations import OPERATIONS, Operation
 from flowctl.services.queues import queues
-from tests import screen, shopfloor, stores
+from tests import sample_cluster, screen, stores
 
 RUNNING, ENDED = "a" * 32, "b" * 32
 CASES = {
@@ -63,7 +63,7 @@ def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Control]:
     folder: Path = tmp_path_factory.mktemp("operations")
     with screen.home(folder) as home:
         control = home.control
-        shopfloor.fill(control)
+        sample_cluster.fill(control)
         stores.beat(control.store, "h4", status=AgentStatus.LOST)
         running = stores.call(RUNNING, network="shop", status=CallStatus.RUNNING, finished_at=None)
         control.store.traffic.recorder.begin([running])

@@ -23,7 +23,7 @@ def test_missing_daemons_are_problems(control: Control) -> None:
     assert status.read(control).problems == ()
 
 
-def test_a_drained_agent_is_no_missing_agent(control: Control) -> None:
+def test_drained_agent_is_not_reported_as_missing(control: Control) -> None:
     control.store.scheduling.acquire("test", 1e6)
     stores.beat(control.store, "h1")
     stores.beat(control.store, "h2", status=AgentStatus.LOST)

@@ -127,7 +127,7 @@ def test_the_status_is_the_one_before_the_next_change(home: Home) -> None:
     assert found[1]["store"].status == "ready"
 
 
-def test_what_is_not_recorded_is_unknown_and_named(home: Home) -> None:
+def test_unrecorded_data_is_reported_as_unknown(home: Home) -> None:
     home.clock.pass_by(HOUR)
     found = measured(home, home.clock.now() - timedelta(minutes=30))
     assert found.unknown == ("queue lengths and concurrency (no scheduler recorded metrics)",)

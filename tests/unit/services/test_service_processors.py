@@ -32,7 +32,7 @@ def control(control: Control) -> Control:
         ("store", "1", "concurrency of 2 for"),
     ],
 )
-def test_cpus_that_no_recipe_could_say_are_refused(
+def test_concurrency_invalid_in_a_recipe_is_rejected(
     control: Control, name: str, amount: str, said: str
 ) -> None:
     with pytest.raises(InvalidInput, match=said):

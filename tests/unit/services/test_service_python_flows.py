@@ -42,7 +42,7 @@ def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-def test_the_text_of_it_is_read_as_the_same(here: Path) -> None:
+def test_python_flow_round_trips_through_its_text(here: Path) -> None:
     write(here, "authored_plain", "cpus=2, timeout='30s', rate='5/s', retry={'max': 3}")
     found = python_flows.load("authored_plain:Shop")
     (here / "shop.yaml").write_text(recipes.text(found))
@@ -53,7 +53,7 @@ def test_the_text_of_it_is_read_as_the_same(here: Path) -> None:
     assert recipes.from_spec(found.spec).spec == found.spec
 
 
-def test_complaints_have_the_path_of_the_recipe_and_no_line(here: Path) -> None:
+def test_errors_have_the_recipe_path_and_no_line(here: Path) -> None:
     write(here, "authored_wrong", "cpu=2, timeout='soon'", "'store.sav'")
     with pytest.raises(RecipeError) as caught:
         python_flows.load("authored_wrong:Shop")
@@ -81,7 +81,7 @@ def test_values_that_a_recipe_cannot_hold_are_refused(here: Path) -> None:
         ("authored_broken:Shop", "cannot import authored_broken: ZeroDivisionError"),
     ],
 )
-def test_what_cannot_be_found_says_why(here: Path, place: str, complaint: str) -> None:
+def test_missing_flow_reports_the_reason(here: Path, place: str, complaint: str) -> None:
     write(here, "authored_any")
     (here / "authored_exits.py").write_text("raise SystemExit(3)")
     (here / "authored_broken.py").write_text("1 / 0")

@@ -35,7 +35,7 @@ def send(control: Control, socket: Socket, *values: str, delay: float = 0.0) -> 
     return calls.send(control, socket, payloads, SendOptions(delay=delay))
 
 
-def test_a_call_behind_others_is_queued_and_says_why(control: Control, save: Socket) -> None:
+def test_call_behind_others_is_queued_with_the_reason(control: Control, save: Socket) -> None:
     *_, last = send(control, save, "1", "2", "3")
     found = queued.find(control, last)
     assert (found.call.id, found.call.socket, found.call.status) == (last, "store.save", "queued")
@@ -99,7 +99,7 @@ def test_a_dead_letter_without_a_record_has_failed(control: Control, save: Socke
     assert (found.status, found.failure and found.failure.type) == ("failed", "expired")
 
 
-def test_what_a_person_removed_or_cancelled_is_cancelled(control: Control, save: Socket) -> None:
+def test_removed_or_cancelled_call_is_reported_as_cancelled(control: Control, save: Socket) -> None:
     purged, *_ = send(control, save, "1")
     queues.purge(control, save.queue)
     assert queued.find(control, purged).call.status == "cancelled"
@@ -108,7 +108,7 @@ def test_what_a_person_removed_or_cancelled_is_cancelled(control: Control, save:
     assert queued.find(control, ended).call.status == "cancelled"
 
 
-def test_an_id_that_never_was_is_not_found(control: Control, save: Socket) -> None:
+def test_unknown_id_is_not_found(control: Control, save: Socket) -> None:
     send(control, save, "1")
     for name in (new_id(), "abc"):
         with pytest.raises(NotFound):

@@ -80,7 +80,7 @@ def test_a_wait_ends_when_calls_are_taken_again(control: Control) -> None:
     assert health.await_processors(control, [("shop", "parse")], timeout=9) == "parse: running"
 
 
-def test_an_error_counts_where_nothing_was_changed(control: Control) -> None:
+def test_wait_fails_on_an_existing_error_only_if_nothing_changed(control: Control) -> None:
     serve(control, "parse", DeploymentStatus.ERROR, "ImportError: no x")
     names, since = [("shop", "parse")], health.before(control)
     processors.request(control, "parse", Desired.RUNNING)  # it was asked to run before
@@ -91,7 +91,7 @@ def test_an_error_counts_where_nothing_was_changed(control: Control) -> None:
         health.await_processors(control, names, since=since, timeout=0.01)
 
 
-def test_what_every_processor_is_stands_at_the_end_of_a_wait(control: Control) -> None:
+def test_wait_ends_with_the_status_of_every_processor(control: Control) -> None:
     serve(control, "parse", DeploymentStatus.RUNNING)
     processors.request(control, "store", Desired.STOPPED)
     assert health.await_network(control, "shop", timeout=9) == "parse: running; store: stopped"
@@ -118,7 +118,7 @@ def test_dead_letters_of_a_deleted_socket_stay(control: Control) -> None:
     assert queues.waiting(control, [gone]) == {gone: 1}
 
 
-def test_what_moved_nothing_is_no_change(control: Control) -> None:
+def test_empty_move_records_no_change(control: Control) -> None:
     queues.ensure(control, ["shop.parse.rows", "shop.store.save", DEAD])
     assert queues.retry(control, DEAD, []) == {}
     assert queues.move(control, "shop.parse.rows", "shop.store.save", []) == 0
@@ -134,7 +134,7 @@ def test_a_restart_is_on_record_as_done(control: Control) -> None:
     assert "cut off" not in row
 
 
-def test_an_agent_that_is_gone_does_nothing_at_once(control: Control) -> None:
+def test_request_to_a_stopped_agent_reports_that_it_is_deferred(control: Control) -> None:
     serve(control, "parse", DeploymentStatus.RUNNING)
     asked = fleet.request_agent(control, "h1", Desired.STOPPED)
     assert fleet.expected(asked) == "agent h1 was asked to stop"
@@ -145,7 +145,7 @@ def test_an_agent_that_is_gone_does_nothing_at_once(control: Control) -> None:
         fleet.kill_worker(control, "h1.shop.parse.deploy1.worker.1")
 
 
-def test_a_schedule_tells_whether_it_fires(control: Control) -> None:
+def test_schedule_reports_whether_it_fires(control: Control) -> None:
     hourly, name = Schedule(every=3600), "parse.tick"
     assert schedules.put(control, name, hourly).outlook.startswith("parse.tick: next call at")
     held = "the schedule of parse.tick is paused; flowctl schedule resume parse.tick"

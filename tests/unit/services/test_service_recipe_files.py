@@ -58,7 +58,7 @@ def test_the_diff_can_be_applied(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
     assert file.read_text() == change.after
 
 
-def test_what_cannot_be_merged_is_refused(tmp_path: Path) -> None:
+def test_unmergeable_edit_is_rejected(tmp_path: Path) -> None:
     file = tmp_path / "shop.yaml"
     file.write_text(RECIPE.replace("concurrency: 2", "concurrency: 9"))
     with pytest.raises(Conflict, match=r"differs in what the draft changes: .*2 > 9"):

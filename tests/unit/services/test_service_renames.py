@@ -20,7 +20,7 @@ def network(name: str, others: int) -> NetworkSpec:
     return shop(processors=(*shop().processors, wide), plugs=(plug, *more))
 
 
-def test_messages_go_along_where_many_plugs_are_new(control: Control) -> None:
+def test_messages_follow_when_many_plugs_are_new(control: Control) -> None:
     apply(control.store, network("old", 0))
     queues.ensure(control, ["shop.old"])
     control.broker.publish([outgoing("a", "shop.old")])

@@ -40,7 +40,7 @@ def ids(control: Control, which: Choice) -> list[str]:
     return sorted(call.id for call in replays.failures(control, which))
 
 
-def test_what_was_run_again_in_its_run_waits_for_nobody(control: Control) -> None:
+def test_call_replayed_within_its_run_is_no_longer_pending(control: Control) -> None:
     control.store.traffic.recorder.commit([failed("a1"), failed("b1"), failed("c1")])
     control.store.traffic.recorder.commit(
         [
@@ -54,7 +54,7 @@ def test_what_was_run_again_in_its_run_waits_for_nobody(control: Control) -> Non
     assert ids(control, Choice(names=("a1",))) == ["a1"]
 
 
-def test_failures_of_cancelled_runs_are_told_from_the_others(control: Control) -> None:
+def test_failures_of_cancelled_runs_are_distinguished(control: Control) -> None:
     control.store.traffic.recorder.commit([failed("a1"), failed("b1")])
     cancellations.cancel_run(control, "a1")
     found = replays.failures(control, Choice())
@@ -92,7 +92,7 @@ def test_failures_behind_many_that_were_answered_are_found(
     assert ids(control, Choice(filter=CallFilter(limit=1))) == ["old"]
 
 
-def test_letters_of_forgotten_failures_go_in_the_order_of_their_queue(
+def test_dead_letters_of_deleted_failures_are_removed_in_queue_order(
     control: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     dead = "shop.store.save.dead"

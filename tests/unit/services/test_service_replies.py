@@ -47,7 +47,7 @@ def later(act: object, *arguments: object) -> threading.Timer:
     return timer
 
 
-def test_an_answer_ends_the_waiting_without_a_look_at_the_record(control: Control) -> None:
+def test_reply_ends_the_wait_without_reading_the_record(control: Control) -> None:
     pending = Requester(control).send(SOCKET, [calls.json_payload("[1]")])
     (asked,) = control.broker.peek(SOCKET.queue)
     timer = later(tell, control, [(asked, answer(pending))])
@@ -80,7 +80,7 @@ def test_a_sender_that_waits_for_the_reply_first_still_learns_of_a_refusal(
         requester.send(limited, [calls.json_payload("2")], will_wait=True)
 
 
-def test_a_hint_and_silence_both_lead_to_the_record(control: Control) -> None:
+def test_hint_and_missing_reply_both_fall_back_to_the_record(control: Control) -> None:
     requester = Requester(control)
     hinted, silent = requester.send_each(SOCKET, [calls.json_payload("1"), calls.json_payload("2")])
     for pending in (hinted, silent):
@@ -115,14 +115,14 @@ def test_an_event_loop_waits_in_the_same_way(control: Control) -> None:
         asyncio.run(PendingCall([CallId("c3")], expects_reply=True).awaited(control, 0))
 
 
-def test_a_failure_is_raised_from_what_was_told(control: Control) -> None:
+def test_failure_is_raised_from_the_reply(control: Control) -> None:
     pending = PendingCall([CallId("c1")])
     control.store.traffic.recorder.commit([finished("c1", result=None, status=CallStatus.FAILED)])
     with pytest.raises(CallFailed):
         calls.refuse_failed(pending.wait(control))
 
 
-def test_who_does_not_wait_is_forgotten(control: Control) -> None:
+def test_abandoned_waiter_is_removed(control: Control) -> None:
     requester = Requester(control)
     pending = requester.send(SOCKET, [calls.json_payload("1")])
     (asked,) = control.broker.peek(SOCKET.queue)
@@ -137,9 +137,7 @@ def test_who_does_not_wait_is_forgotten(control: Control) -> None:
     ("status", "why"),
     [(CallStatus.JOINED, "was used by another call"), (CallStatus.RUNNING, "the call is running")],
 )
-def test_a_result_that_is_not_there_says_why(
-    control: Control, status: CallStatus, why: str
-) -> None:
+def test_missing_result_reports_the_reason(control: Control, status: CallStatus, why: str) -> None:
     missing = call("c2", status=status, finished_at=None)
     control.store.traffic.recorder.begin([missing])
     with pytest.raises(NotFound) as told_why:
@@ -147,7 +145,7 @@ def test_a_result_that_is_not_there_says_why(
     assert why in f"{told_why.value.message}; {told_why.value.remedy}"
 
 
-def test_who_waits_for_a_queued_call_receives_that_it_was_cancelled(control: Control) -> None:
+def test_waiter_on_a_queued_call_is_notified_of_its_cancellation(control: Control) -> None:
     sent = CallId(new_id())
     cancellations.cancel_run(control, sent)
     assert calls.is_dropped(control, [sent])
@@ -159,7 +157,7 @@ def test_who_waits_for_a_queued_call_receives_that_it_was_cancelled(control: Con
     )
 
 
-def test_of_a_call_that_was_not_sent_here_it_is_not_said_that_it_is_queued(
+def test_call_sent_elsewhere_is_not_reported_as_queued(
     control: Control,
 ) -> None:
     with pytest.raises(TimedOut, match="or its record is gone"):

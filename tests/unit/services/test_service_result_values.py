@@ -64,7 +64,7 @@ def test_negative_numbers_are_below_zero(home: Home) -> None:
     assert rows[6] == "-2 |****"
 
 
-def test_the_cockpit_draws_what_arrives(home: Home) -> None:
+def test_cockpit_charts_result_values(home: Home) -> None:
     record(home.control, 30, 12)
     record(home.control, 10, -40)
     found = result_values.of(home.control, "processor", "shop/parse", minutes=60, points=60)

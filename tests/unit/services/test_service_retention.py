@@ -44,7 +44,7 @@ def counts(found: list[retention.Collected]) -> dict[str, int]:
     return {each.kind: each.count for each in found}
 
 
-def test_a_person_goes_before_the_scheduler_and_that_before_the_default(control: Control) -> None:
+def test_user_setting_overrides_scheduler_setting_overrides_default(control: Control) -> None:
     assert held(control) == {kind: (seconds, False) for kind, seconds in AGES.items()}
     retention.follow(control, AGES | {"calls": 3 * DAY})
     assert held(control)["calls"] == (3 * DAY, False)
@@ -57,7 +57,7 @@ def test_a_person_goes_before_the_scheduler_and_that_before_the_default(control:
     assert held(control)["calls"] == (2 * DAY, False)
 
 
-def test_what_is_too_old_is_counted_and_then_goes(control: Control) -> None:
+def test_expired_records_are_counted_and_then_deleted(control: Control) -> None:
     fill(control)
     ages = retention.ages(control)
     assert counts(retention.survey(control, ages))["calls"] == 2
@@ -68,14 +68,14 @@ def test_what_is_too_old_is_counted_and_then_goes(control: Control) -> None:
     assert sorted(left) == ["a", "open"]
 
 
-def test_kinds_that_are_not_there_are_told(control: Control) -> None:
+def test_unknown_kinds_are_reported(control: Control) -> None:
     with pytest.raises(InvalidInput, match='did you mean "calls"'):
         retention.keep(control, "cals", 1)
     with pytest.raises(InvalidInput, match="belong to no network"):
         retention.check(["samples"], "shop")
 
 
-def test_what_was_cancelled_outlives_its_records_as_it_may_be_queued(control: Control) -> None:
+def test_cancellation_outlives_its_records_since_the_call_may_be_queued(control: Control) -> None:
     queued = CallId(new_id())
     cancellations.cancel_run(control, queued)
     retention.keep(control, "calls", 0.000001)

@@ -13,7 +13,7 @@ from flowctl.services.calls import cancellations, queued
 from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
-from tests.crews import Still
+from tests.executor_harness import Still
 from tests.stores import apply, finished, outgoing, processor, shop
 
 PLUG = "parse.rows-store.save"

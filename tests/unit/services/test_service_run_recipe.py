@@ -49,7 +49,7 @@ def flow(text: str = FLOW) -> NetworkSpec:
     return parse(text)
 
 
-def test_sources_are_fed_by_nothing_and_no_clock() -> None:
+def test_sources_have_no_inbound_plug_and_no_schedule() -> None:
     assert run_recipe.sources(flow()) == ["a.first", "a.second"]
 
 
@@ -66,7 +66,7 @@ def test_sources_get_a_null_where_nothing_is_given() -> None:
     assert run_recipe.feeds(flow(), given) == given
 
 
-def test_a_ring_does_not_know_where_to_begin() -> None:
+def test_cycle_has_no_source_to_start_from() -> None:
     with pytest.raises(InvalidInput, match="receives from another"):
         run_recipe.feeds(flow(CIRCLE), [])
 
@@ -134,7 +134,7 @@ def test_a_run_offers_room_for_every_processor() -> None:
     assert run_recipe.needed_slots(flow()) >= 3
 
 
-def test_what_canvases_call_is_fed_and_read_by_them() -> None:
+def test_canvas_steps_affect_sources_and_sinks() -> None:
     assert run_recipe.sources(flow(CANVAS)) == ["outer.start"]
     assert run_recipe.sinks(flow(CANVAS)) == ["a.y"]  # a plug leads there as well
     given = [

@@ -14,7 +14,7 @@ from flowctl.services.hosts.ssh import Shell, _Session
 from tests.cluster import PATIENCE, until
 
 
-def test_a_command_is_given_up_while_others_hold_its_output(tmp_path: Path) -> None:
+def test_command_is_abandoned_while_others_hold_its_output(tmp_path: Path) -> None:
     """With a shared connection, another process of `ssh` has the streams until the command ends."""
     holder = tmp_path / "holder"
     session = _Session(["sh", "-c"])

@@ -32,7 +32,7 @@ def traced(control: Control) -> Iterator[list[str]]:
         connections[0].set_trace_callback(None)
 
 
-def test_scale_reads_and_writes_only_what_it_needs(control: Control) -> None:
+def test_scale_reads_and_writes_only_the_necessary_rows(control: Control) -> None:
     stores.apply(control.store, stores.shop())
     person = control.acting("cli", "flowctl scale parse=2")
     with traced(control) as statements:

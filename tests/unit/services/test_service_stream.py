@@ -25,7 +25,7 @@ from tests import stores
         (EventFilter(network="shpo"), ['network "shpo" not found (did you mean "shop"?)']),
     ],
 )
-def test_names_that_nothing_has(tmp_path: Path, wanted: EventFilter, said: list[str]) -> None:
+def test_unknown_names(tmp_path: Path, wanted: EventFilter, said: list[str]) -> None:
     settings = load({"FLOWCTL_HOME": str(tmp_path)})
     settings.paths.make()
     with open_control(settings, name="test") as control:

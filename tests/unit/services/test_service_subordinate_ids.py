@@ -29,7 +29,7 @@ def test_a_new_range_overlaps_no_other(files: tuple[Path, Path]) -> None:
     ]
 
 
-def test_only_what_is_missing_is_allocated(files: tuple[Path, Path]) -> None:
+def test_only_missing_ranges_are_allocated(files: tuple[Path, Path]) -> None:
     ran: list[Sequence[str]] = []
     files[0].write_text("0:100000:65536\n")
     subordinate_ids.allocate("root", ran.append)

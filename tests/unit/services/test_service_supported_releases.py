@@ -6,7 +6,7 @@ from flowctl.services.maintenance import supported_releases
 from flowctl.services.maintenance.supported_releases import PRODUCTS, find_release
 
 
-def test_the_examples_hold() -> None:
+def test_docstring_examples_pass() -> None:
     failed, tried = doctest.testmod(supported_releases)
     assert (failed, tried) == (0, 2)
 
@@ -22,7 +22,7 @@ def test_the_examples_hold() -> None:
         ("systemd 252 (252.38-1~deb12u1)", True),
     ],
 )
-def test_a_release_is_found_in_what_a_server_says(text: str, is_supported: bool) -> None:
+def test_release_is_parsed_from_the_server_version_string(text: str, is_supported: bool) -> None:
     release = find_release(text)
     assert release is not None
     assert release.is_supported is is_supported

@@ -46,7 +46,7 @@ def journal(*entries):
         ([], "its log is empty"),
     ],
 )
-def test_the_last_words_are_those_of_the_latest_process(entries, words):
+def test_last_output_is_that_of_the_latest_process(entries, words):
     assert systemd_units.last_words_in(journal(*entries)) == words
 
 

@@ -20,7 +20,7 @@ from flowctl.services.networks import tasks
         ("def f():\n" + "(" * 500, "line 2"),
     ],
 )
-def test_code_that_cannot_stand_in_is_refused_with_its_line(text: str, said: str) -> None:
+def test_invalid_override_is_rejected_with_its_line(text: str, said: str) -> None:
     with pytest.raises(InvalidInput, match=said):
         tasks.checked(text, "f")
 
@@ -28,7 +28,7 @@ def test_code_that_cannot_stand_in_is_refused_with_its_line(text: str, said: str
 @pytest.mark.parametrize(
     "text", ["def f(): pass\n", "async def f(): yield 1\n", "f = len\n", "from os import *\n"]
 )
-def test_code_that_may_have_the_function_is_taken(text: str) -> None:
+def test_code_that_may_define_the_function_is_accepted(text: str) -> None:
     assert tasks.checked(text, "f") == text
 
 

@@ -9,13 +9,13 @@ from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.summaries import TreeItem
 from flowctl.services.control import Control
 from flowctl.services.monitoring import trees
-from tests import screen, shopfloor
+from tests import sample_cluster, screen
 
 
 @pytest.fixture(scope="module")
 def control(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Control]:
     with screen.home(tmp_path_factory.mktemp("trees") / "home") as made:
-        shopfloor.fill(made.control)
+        sample_cluster.fill(made.control)
         yield made.control
 
 
@@ -24,7 +24,7 @@ def outline(twig: TreeItem) -> object:
     return (twig.name, [outline(each) for each in twig.twigs]) if twig.twigs else twig.name
 
 
-def test_a_network_holds_processors_sockets_plugs_workers_and_their_agents(
+def test_network_tree_contains_processors_sockets_plugs_workers_and_agents(
     control: Control,
 ) -> None:
     (orders,) = trees.grown(control, "orders")
@@ -42,7 +42,7 @@ def test_a_network_holds_processors_sockets_plugs_workers_and_their_agents(
     assert orders.document["depth"] == 1241
 
 
-def test_an_agent_holds_its_workers_and_what_they_serve(control: Control) -> None:
+def test_agent_tree_contains_its_workers_and_their_processors(control: Control) -> None:
     (host,) = trees.of(control, "agent", "h2")
     assert outline(host) == (
         "h2",
@@ -52,7 +52,7 @@ def test_an_agent_holds_its_workers_and_what_they_serve(control: Control) -> Non
     assert trees.of(control, "node", "h2.node") == [host]
 
 
-def test_what_leads_to_a_queue_goes_back_to_where_it_begins(control: Control) -> None:
+def test_upstream_tree_of_a_queue_reaches_the_source(control: Control) -> None:
     (save,) = trees.leading(control, "queue", "orders.store.save")
     assert outline(save) == (
         "store.save",
@@ -60,7 +60,7 @@ def test_what_leads_to_a_queue_goes_back_to_where_it_begins(control: Control) ->
     )
 
 
-def test_a_circle_is_drawn_once(control: Control, tmp_path: Path) -> None:
+def test_cycle_is_drawn_once(control: Control, tmp_path: Path) -> None:
     with screen.home(tmp_path / "home") as made:
         recipe = screen.shop(["a", "b"])
         recipe["plugs"].append({"from": "b.do", "to": "a.do", "allow_cycle": True})
@@ -80,7 +80,7 @@ def test_a_plug_comes_from_a_socket_and_leads_to_one(control: Control) -> None:
     assert [twig.name for twig in plug.twigs] == ["parse.rows"]
 
 
-def test_what_has_no_tree_says_so(control: Control) -> None:
+def test_object_without_a_tree_is_reported(control: Control) -> None:
     with pytest.raises(InvalidInput, match="no tree for a call"):
         trees.of(control, "call", "1")
     with pytest.raises(NotFound):

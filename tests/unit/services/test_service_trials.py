@@ -114,7 +114,7 @@ def test_an_endless_loop_ends_after_a_number_of_calls(
     assert trial.stopped == "stopped after 5 calls, the limit of a run"
 
 
-def test_a_call_that_hangs_shows_where(home: Home) -> None:
+def test_hung_call_shows_its_location(home: Home) -> None:
     endless = coded("def f(n):\n    while True:\n        n += 1")
     trial = tried(home, endless, "a.f", "0", seconds=2.0)
     (records,) = trial.calls

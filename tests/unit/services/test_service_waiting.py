@@ -20,7 +20,7 @@ class Steps:
         raise AssertionError("nobody asks for the date")
 
 
-def test_every_new_sentence_is_told_once() -> None:
+def test_each_new_status_message_is_reported_once() -> None:
     looks = iter(
         [
             ConditionState(False, "a"),
@@ -34,6 +34,6 @@ def test_every_new_sentence_is_told_once() -> None:
     assert told == ["a", "b"]
 
 
-def test_the_last_sentence_is_the_reason_of_a_timeout() -> None:
+def test_last_status_message_is_the_timeout_reason() -> None:
     with pytest.raises(TimedOut, match="after 3 s: parse is starting"):
         until(lambda: ConditionState(False, "parse is starting"), Steps(), timeout=3, longest=0.0)  # type: ignore[arg-type]

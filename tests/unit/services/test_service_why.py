@@ -29,11 +29,11 @@ def remedies(control: Control) -> dict[str, str]:
     return {each.text: each.remedy for each in why(control, "shop/p")[1]}
 
 
-def test_more_cpus_are_advised_where_all_is_well(waiting: Control) -> None:
+def test_scaling_up_is_advised_for_a_healthy_processor(waiting: Control) -> None:
     assert remedies(waiting) == {f"1 message waiting in {QUEUE}: no consumer": "flowctl scale p=+1"}
 
 
-def test_more_cpus_do_not_help_against_a_rate_limit(waiting: Control) -> None:
+def test_scaling_up_is_not_advised_for_a_rate_limit(waiting: Control) -> None:
     declare(waiting, source=CODE, rate=Rate(calls=1))
     found = remedies(waiting)
     assert found["the rate limit of p allows 1/s"].startswith("raise `rate`")

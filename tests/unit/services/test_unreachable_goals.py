@@ -161,7 +161,7 @@ def test_a_call_needs_a_processor_that_can_run(control: Control) -> None:
     watch.check_call(sent)
 
 
-def test_an_obstacle_that_passes_ends_no_wait(control: Control) -> None:
+def test_transient_obstacle_does_not_end_a_wait(control: Control) -> None:
     blocked = waiting.ConditionState(False, "no agent", grace=600.0)
     states = iter([blocked, blocked, waiting.ConditionState(True, "ready")])
     assert waiting.until(lambda: next(states), control.clock) == "ready"

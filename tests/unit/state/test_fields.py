@@ -38,5 +38,5 @@ def test_good_text_is_left_alone(text: str) -> None:
     assert clean(text) == text
 
 
-def test_half_a_pair_becomes_a_question_mark_anywhere() -> None:
+def test_lone_surrogate_becomes_a_question_mark_anywhere() -> None:
     assert encode({"k\ud800": ["\udfff", 1]}) == '{"k?":["?",1]}'

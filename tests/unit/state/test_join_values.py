@@ -8,7 +8,7 @@ from flowctl.state.calls import join_values
 
 
 @pytest.mark.parametrize("looks", range(4))
-def test_a_call_that_ends_meanwhile_is_known_all_the_same(
+def test_call_that_ends_concurrently_is_still_found(
     looks: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It ends after so many looks at the database, and then its values are gone."""

@@ -47,7 +47,7 @@ def database(tmp_path: Path) -> Iterator[Database]:
 
 
 @pytest.mark.parametrize("name", CONDITIONS)
-def test_rows_are_found_whatever_was_asked_before(database: Database, name: str) -> None:
+def test_rows_are_found_regardless_of_earlier_queries(database: Database, name: str) -> None:
     def ask() -> None:
         for condition in CONDITIONS[name] * 2:
             query = AgentRow.select(AgentRow.name).where(condition).order_by(AgentRow.name)
@@ -57,7 +57,7 @@ def test_rows_are_found_whatever_was_asked_before(database: Database, name: str)
     database.run(ask, Mode.READ)
 
 
-def test_a_limit_is_no_part_of_what_is_kept(database: Database) -> None:
+def test_limit_is_not_part_of_the_cached_statement(database: Database) -> None:
     def ask(limit: int) -> int:
         return len(select(database, [AgentRow.name], order=[AgentRow.name], limit=limit))
 
@@ -98,7 +98,7 @@ def test_expressions_count_with_their_own_numbers(database: Database) -> None:
     database.run(act, Mode.WRITE)
 
 
-def test_what_is_written_is_kept_by_shape(database: Database) -> None:
+def test_sql_is_cached_by_query_shape(database: Database) -> None:
     def ask() -> None:
         for name in ("h1", "h2"):
             select(database, [AgentRow.port], AgentRow.name == name)
@@ -125,7 +125,7 @@ def test_inserted_columns_get_their_own_values_in_any_order(database: Database) 
     database.run(act, Mode.WRITE)
 
 
-def test_databases_of_one_kind_share_what_is_written(
+def test_databases_of_one_kind_share_cached_sql(
     database: Database, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with closing(open_store(f"sqlite:///{tmp_path}/state.db")) as store:

@@ -55,12 +55,12 @@ def test_peewee_may_be_loaded_first(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "url", ["sqlite:relative.db", "sqlite://host/x.db?synchronous=maybe", "sqlite:///"]
 )
-def test_a_url_that_names_no_file_is_told(url: str) -> None:
+def test_url_without_a_file_is_reported(url: str) -> None:
     with pytest.raises(Misconfigured, match="invalid database URL"):
         open_store(url).revision()
 
 
-def test_a_path_may_hold_odd_letters(tmp_path: Path) -> None:
+def test_path_may_contain_special_characters(tmp_path: Path) -> None:
     path = tmp_path / "a b%20#ö?c" / "state.db"
     store = open_store(f"sqlite:///{path}")
     store.migrate()
@@ -68,7 +68,7 @@ def test_a_path_may_hold_odd_letters(tmp_path: Path) -> None:
     store.close()
 
 
-def test_who_cannot_queue_up_writes_all_the_same(tmp_path: Path) -> None:
+def test_write_proceeds_if_the_lock_folder_is_unusable(tmp_path: Path) -> None:
     (tmp_path / "state.db.turns").write_text("in the way of the folder")
     store = open_store(f"sqlite:///{tmp_path}/state.db")
     assert list(store.migrate())

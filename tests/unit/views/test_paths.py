@@ -28,12 +28,12 @@ def test_hops_come_in_the_order_of_time_and_add_up():
     assert whole(found) == "3 calls, 1 failed, ran 1.5s"
 
 
-def test_what_its_sender_did_not_date_waited_since_the_call_before_it():
+def test_undated_message_waits_from_the_previous_call():
     first = call(1, "a.do")
     second = replace(call(3, "b.do", "p"), sent_at=None, parent=first.id)
     assert hops([first, second], sockets=False)[1].seconds == 6.0
 
 
-def test_sockets_are_told_apart_where_they_are_wanted():
+def test_sockets_are_distinguished_on_request():
     made = [call(0, "a.one"), call(1, "a.two")]
     assert [hop.name for hop in hops(made, sockets=True)] == ["a.one", "a.two"]

@@ -17,7 +17,7 @@ def test_a_text_is_as_wide_as_the_terminal_makes_it(text: str) -> None:
     assert "".join(text_width.split(text)) == text
 
 
-def test_what_stands_behind_wide_characters_is_painted_where_it_stands() -> None:
+def test_text_after_wide_characters_is_painted_in_the_right_column() -> None:
     old, new = line("東京 40}"), line("東京 6}")
     assert list(changes([old], [new])) == [(0, 5, 3)]
 

@@ -7,7 +7,7 @@ from flowctl.model.cluster.alerts import METRICS
 from flowctl.planning.alert_rules import DEFAULTS, rules_of, sentence
 
 
-def test_the_rules_of_the_house_are_rules() -> None:
+def test_default_rules_are_valid() -> None:
     assert rules_of("") == DEFAULTS
     for rule in DEFAULTS:
         assert rule.metric in METRICS[rule.kind]
@@ -57,13 +57,13 @@ severity = "critical"
         ("[host-cpu]\nenabled = 1", "alerts.toml:2: host-cpu: invalid setting enabled = 1"),
     ],
 )
-def test_what_is_no_rule_is_told_with_its_line(text: str, said: str) -> None:
+def test_invalid_rule_is_reported_with_its_line(text: str, said: str) -> None:
     with pytest.raises(Misconfigured) as caught:
         rules_of(text)
     assert said in caught.value.message
 
 
-def test_every_rule_of_the_house_is_told_in_words() -> None:
+def test_every_default_rule_has_a_description() -> None:
     rules = {rule.metric: rule for rule in DEFAULTS}
     said = {
         ("ready", 1): "1 message waiting in shop/a: above 10k for 1m",

@@ -12,7 +12,7 @@ from flowctl.render.basics import charts
 VALUES = st.lists(st.none() | st.floats(0, 1e12, allow_nan=False), max_size=50)
 
 
-def test_the_examples_are_true() -> None:
+def test_docstring_examples_pass() -> None:
     failed, tried = doctest.testmod(charts)
     assert tried > 5
     assert not failed
@@ -42,6 +42,6 @@ def test_a_line_rises_from_below_to_the_top() -> None:
     assert lines[-1].split() == ["5m", "now"]
 
 
-def test_nothing_measured_draws_nothing() -> None:
+def test_no_data_draws_nothing() -> None:
     assert charts.sparkline([None, None]) == "  "
     assert [line.strip("┤ 01") for line in charts.chart([None], 20, 3)] == ["", "", "now"]

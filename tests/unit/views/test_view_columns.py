@@ -26,7 +26,7 @@ THINGS = [
 TABLE = build("things", FIELDS, THINGS, NOW, name=lambda thing: thing["name"])
 
 
-def test_columns_come_in_the_asked_order_with_paths_into_documents() -> None:
+def test_columns_follow_the_requested_order_with_paths_into_documents() -> None:
     table = picked(TABLE, [Pick("labels.zone"), Pick("name", title="WHO"), Pick("labels.rack.row")])
     assert [column.title for column in table.columns] == ["ZONE", "WHO", "ROW"]
     assert table.rows[0] == ("east", "a", "4")
@@ -34,12 +34,12 @@ def test_columns_come_in_the_asked_order_with_paths_into_documents() -> None:
     assert table.items == TABLE.items
 
 
-def test_only_what_was_picked_is_in_the_documents() -> None:
+def test_documents_contain_only_selected_columns() -> None:
     picks = [Pick("name"), Pick("labels.zone")]
     assert only(picked(TABLE, picks), picks).items[2] == {"name": "c", "labels.zone": "west"}
 
 
-def test_an_unknown_column_is_told_with_the_nearest() -> None:
+def test_unknown_column_is_reported_with_a_suggestion() -> None:
     with pytest.raises(InvalidInput, match=r'things have no column "cpu" .did you mean "cpus"'):
         picked(TABLE, [Pick("cpu")])
     with pytest.raises(InvalidInput, match="no column"):
@@ -60,7 +60,9 @@ VALUES = st.one_of(
 
 
 @given(st.lists(VALUES), st.booleans())
-def test_sorting_is_a_permutation_with_nothing_last(values: list[object], reverse: bool) -> None:
+def test_sorting_is_a_permutation_with_missing_values_last(
+    values: list[object], reverse: bool
+) -> None:
     places = by_value(values, reverse=reverse)
     assert sorted(places) == list(range(len(values)))
     found = [values[place] is None for place in places]
@@ -68,7 +70,7 @@ def test_sorting_is_a_permutation_with_nothing_last(values: list[object], revers
 
 
 @given(st.text("xo", max_size=40), st.integers(0, 4), st.lists(st.integers(0, 7), max_size=20))
-def test_what_is_around_a_match_is_the_same_however_lines_come(
+def test_match_context_is_independent_of_line_batching(
     text: str, lines: int, sizes: list[int]
 ) -> None:
     numbered = list(enumerate(text))

@@ -25,24 +25,24 @@ TEXT = "parse  running  1.2k  Order 66"
         ("!ready>1k", False), ("nothing>3", False),
     ],
 )  # fmt: skip
-def test_what_matches(wanted: str, matches: bool) -> None:
+def test_filter_matching(wanted: str, matches: bool) -> None:
     assert parse(wanted, list(ROW)).matches(TEXT, ROW) is matches
 
 
 @pytest.mark.parametrize("typed", ["[", "(", "!", "~", "ready>", "a|*", "=", '"', "x>="])
-def test_half_a_word_never_empties_the_screen(typed: str) -> None:
+def test_partial_filter_never_empties_the_screen(typed: str) -> None:
     row = f"row with {typed} in it"
     assert parse(typed, ["ready"]).matches(row, {"ready": 3, "": ""})
 
 
-def test_what_is_odd_is_noted() -> None:
+def test_questionable_filter_gets_a_note() -> None:
     assert "searched literally" in parse("[a").note
     assert "invalid number" in parse("ready>many").note
     assert parse("ready>").note == "ready>: a number is missing"
     assert parse("par").note == ""
 
 
-def test_a_column_that_is_not_there_is_told_and_depth_is_what_waits() -> None:
+def test_unknown_column_is_reported_and_depth_means_queued_messages() -> None:
     assert parse("depth>10", ["name", "ready"]).matches("", {"ready": 11})
     assert not parse("depth>10", ["name", "ready"]).matches("", {"ready": 9})
     assert parse("redy>10", ["name", "ready"]).note == 'unknown column redy (did you mean "ready"?)'

@@ -45,5 +45,5 @@ def test_addresses(words: list[str], pairs: list[tuple[str, str]]) -> None:
     assert address(words) == pairs
 
 
-def test_nothing_near_is_nothing() -> None:
+def test_no_suggestion_without_a_close_match() -> None:
     assert nearest("zzz", ["alpha", "beta"]) == ""

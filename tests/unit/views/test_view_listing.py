@@ -32,18 +32,18 @@ def made(*rows: tuple[str, str, int | None, str]) -> Board:
     return board(Table("processors", COLUMNS, texts, items, tuple(row[0] for row in rows)))
 
 
-def test_rows_of_the_same_name_are_not_the_same() -> None:
+def test_rows_with_the_same_name_are_distinct() -> None:
     found = made(("parse", "a", 1, ""), ("parse", "b", 1, ""), ("parse", "b", 1, ""))
     assert [row.key for row in found.rows] == ["a/parse", "b/parse", "b/parse#2"]
 
 
-def test_what_was_recorded_moves_no_cursor() -> None:
+def test_recorded_text_cannot_move_the_cursor() -> None:
     found = made(("par\x1b[2Jse", "a", 1, "line\nline"))
     assert found.rows[0].cells[0] == "parse"
     assert found.rows[0].cells[4] == "line·line"
 
 
-def test_order_is_by_value_and_what_has_none_comes_last() -> None:
+def test_rows_sort_by_value_with_missing_values_last() -> None:
     whole = made(("a", "x", 9, ""), ("b", "x", 10, ""), ("c", "x", None, ""), ("d", "x", 1, ""))
     assert [row.name for row in arrange(whole, order=SortOrder("cpus"))] == ["d", "a", "b", "c"]
     assert [row.name for row in arrange(whole, order=SortOrder("cpus", True))] == [
@@ -55,18 +55,18 @@ def test_order_is_by_value_and_what_has_none_comes_last() -> None:
     assert [row.name for row in arrange(whole, parse("a|d"))] == ["a", "d"]
 
 
-def test_faults_are_what_says_so() -> None:
+def test_fault_filter_keeps_rows_with_a_problem() -> None:
     whole = made(("a", "x", 1, ""), ("b", "x", 1, "no module"))
     assert [row.name for row in arrange(whole, faults=True)] == ["b"]
 
 
-def test_sorting_goes_round_the_columns_and_numbers_begin_with_the_greatest() -> None:
+def test_sorting_cycles_through_columns_and_numbers_start_descending() -> None:
     assert next_order(COLUMNS, SortOrder(), 1) == SortOrder("name")
     assert next_order(COLUMNS, SortOrder("network"), 1) == SortOrder("cpus", reverse=True)
     assert next_order(COLUMNS, SortOrder("name"), -1) == SortOrder()
 
 
-def test_the_name_of_the_only_network_makes_room_for_trouble() -> None:
+def test_name_of_the_only_network_is_dropped_to_make_room_for_problems() -> None:
     rows = [("a" * 12, "shop", 1, ""), ("b" * 12, "shop", 1, "it broke badly")]
     for last, gone in (("shop", True), ("home", False)):
         whole = made(*rows, ("c" * 12, last, 1, ""))
@@ -74,7 +74,7 @@ def test_the_name_of_the_only_network_makes_room_for_trouble() -> None:
         assert ("network" not in {slot.key for slot in slots}) is gone
 
 
-def test_columns_with_nothing_to_say_go_first_and_trouble_last() -> None:
+def test_empty_columns_are_dropped_first_and_problems_last() -> None:
     quiet, loud = made(("a" * 20, "net", 1, "")), made(("a" * 20, "net", 1, "it broke badly"))
 
     def titles(whole: Board, width: int) -> list[str]:
@@ -94,7 +94,7 @@ def test_widths_never_shrink() -> None:
     assert widths(short, short.rows, floor)["NAME"] == len("a-long-name")
 
 
-def test_names_lose_their_middle_and_sentences_their_end() -> None:
+def test_names_are_truncated_in_the_middle_and_sentences_at_the_end() -> None:
     assert cut("shop.parse.rows", 9, "name") == "shop…rows"
     assert cut("it broke badly", 8, "error") == "it brok…"
     assert [cut("abc", size, "name") for size in (0, 1, 2, 3)] == ["", "…", "a…", "abc"]
@@ -120,7 +120,7 @@ def test_only_changed_cells_are_named() -> None:
     assert list(changes(old, shorter)) == [(0, 7, 11)]
 
 
-def test_a_column_is_there_as_soon_as_a_row_that_is_shown_says_something() -> None:
+def test_column_appears_once_a_visible_row_has_a_value() -> None:
     columns = (Column("ID", key="id"), Column("FAILURE", key="failure"))
     cells = [("a", "-")] * 600 + [("b", "no price")] + [("c", "-")]
     rows = tuple(Row(str(n), "", "", each, (), {}) for n, each in enumerate(cells))

@@ -14,14 +14,14 @@ from flowctl.render.basics import message_bodies
 from flowctl.render.calls.call_tables import body_text, body_value
 
 
-def test_the_examples_are_true() -> None:
+def test_docstring_examples_pass() -> None:
     failed, tried = doctest.testmod(message_bodies)
     assert tried >= 3
     assert not failed
 
 
 @given(body=st.binary(max_size=200), kind=st.sampled_from(["text/plain", "application/json", ""]))
-def test_whatever_comes_can_be_printed(body: bytes, kind: str) -> None:
+def test_any_body_can_be_printed(body: bytes, kind: str) -> None:
     assert all(
         line.isprintable()
         for line in message_bodies.pretty(Value(body, kind), most=100).split("\n")
@@ -34,7 +34,7 @@ def test_numbers_are_shown_as_they_are_written() -> None:
     ]  # fmt: skip
 
 
-def test_a_long_body_says_what_is_left_out() -> None:
+def test_long_body_shows_how_much_is_omitted() -> None:
     assert message_bodies.pretty(Value("é".encode() * 10, "text/plain"), most=5).endswith(
         "éé\n... 15 bytes more"
     )

@@ -6,11 +6,11 @@ from flowctl.render.networks.flow_tables import queues
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 
 
-def test_a_listing_without_numbers_says_why():
+def test_listing_without_counts_gives_the_reason():
     silent = QueueRow("shop.price.total", "shop", "socket", "price.total")
     assert "the broker does not respond" in queues([silent], NOW).footer
 
 
-def test_a_listing_with_numbers_says_nothing():
+def test_listing_with_counts_has_no_note():
     told = QueueRow("shop.price.total", "shop", "socket", "price.total", 0, 0, 1)
     assert queues([told], NOW).footer == ""

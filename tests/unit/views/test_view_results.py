@@ -8,17 +8,17 @@ def test_rows_become_a_table() -> None:
     assert text == "name    lines\na          12\nb     123,456\n"
 
 
-def test_one_dict_a_call_is_one_row_a_call() -> None:
+def test_one_dict_per_call_gives_one_row_per_call() -> None:
     assert result_text([{"n": 1}, {"n": 2, "more": None}]) == "n  more\n1     -\n2     -\n"
 
 
-def test_anything_else_is_json_one_a_line() -> None:
+def test_other_results_are_json_lines() -> None:
     assert (
         result_text(["a", 1, [1, 2], {"deep": {"x": 1}}]) == '"a"\n1\n[1, 2]\n{"deep": {"x": 1}}\n'
     )
 
 
-def test_nested_rows_are_no_rows() -> None:
+def test_nested_rows_are_not_a_table() -> None:
     assert rows_of([[{"a": [1]}]]) == []
     assert rows_of([]) == []
     assert rows_of([{}]) == []

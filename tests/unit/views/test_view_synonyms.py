@@ -20,7 +20,7 @@ PROCESSORS = flow_tables.processors(
 )
 
 
-def test_titles_say_concurrency_slots_and_desired() -> None:
+def test_headers_use_concurrency_slots_and_desired() -> None:
     titles = [[column.title for column in table.columns] for table in (PROCESSORS, AGENTS)]
     assert {"CONC.", "DESIRED"} <= set(titles[0])
     assert {"SLOTS", "DESIRED"} <= set(titles[1])

@@ -29,7 +29,7 @@ def names(
     return [row.name for row in visible(forest([SHOP]), folds, parse(wanted), order, **more)]
 
 
-def test_rails_show_what_is_in_what() -> None:
+def test_tree_lines_show_nesting() -> None:
     shown = table([SHOP])
     assert [row[0] for row in shown.rows] == [
         "shop",
@@ -43,11 +43,11 @@ def test_rails_show_what_is_in_what() -> None:
     assert [item["level"] for item in shown.items] == [1, 2, 3, 3, 2, 3]
 
 
-def test_levels_end_the_tree_of_the_shell() -> None:
+def test_levels_limit_the_depth_of_the_cli_tree() -> None:
     assert [row[0] for row in table([SHOP], levels=2).rows] == ["shop", "├─ parse", "└─ store"]
 
 
-def test_what_is_not_known_is_a_question_mark_and_what_is_not_there_a_dash() -> None:
+def test_unknown_is_a_question_mark_and_absent_is_a_dash() -> None:
     at = [column.key for column in trees.COLUMNS].index("depth")
     assert [row[at] for row in table([SHOP]).rows] == ["-", "-", "7", "0", "-", "?"]
 
@@ -73,17 +73,17 @@ def test_rows_fold_by_levels_and_one_by_one() -> None:
     ]
 
 
-def test_a_filter_keeps_what_leads_to_a_match_whatever_is_folded() -> None:
+def test_filter_keeps_ancestors_of_a_match_even_if_folded() -> None:
     assert names(CollapsedRows(1), "tick") == ["shop", "parse", "parse.tick"]
     assert names(CollapsedRows(1), "depth>5") == ["shop", "parse", "parse.rows"]
     assert names(CollapsedRows(1), "kind=processor") == ["shop", "parse", "store"]
 
 
-def test_faults_keep_what_leads_to_them() -> None:
+def test_fault_filter_keeps_ancestors() -> None:
     assert names(CollapsedRows(1), faults=True) == ["shop", "store"]
 
 
-def test_order_is_among_what_hangs_on_one_thing() -> None:
+def test_sorting_is_among_siblings() -> None:
     assert names(CollapsedRows(3), order=SortOrder("cpus", reverse=True)) == [
         "shop",
         "store",
@@ -94,6 +94,6 @@ def test_order_is_among_what_hangs_on_one_thing() -> None:
     ]
 
 
-def test_the_sign_tells_what_is_open() -> None:
+def test_marker_shows_the_fold_state() -> None:
     rows = visible(forest([SHOP]), CollapsedRows(2))
     assert [row.cells[0] for row in rows] == ["▾ shop", "  ▸ parse", "  ▸ store"]

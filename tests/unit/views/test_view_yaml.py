@@ -20,7 +20,7 @@ values = st.recursive(
 
 
 @given(values)
-def test_what_is_written_is_read_back(value: object) -> None:
+def test_yaml_round_trips(value: object) -> None:
     assert yaml.safe_load(to_yaml(value)) == value
 
 

@@ -43,7 +43,7 @@ def name_seen() -> str:
     return str(NAME)
 
 
-def test_each_scene_has_its_own_modules_variables_and_folder(
+def test_each_module_scope_has_separate_modules_variables_and_folder(
     tmp_path: Path, stage: ModuleSwitcher
 ) -> None:
     one, two = scene(tmp_path, "one", SHOP="1"), scene(tmp_path, "two")
@@ -66,7 +66,7 @@ def test_each_scene_has_its_own_modules_variables_and_folder(
     assert sys.modules["part_of_scene"] is first
 
 
-def test_code_sees_no_settings_of_ours_and_keeps_its_terminal(
+def test_code_sees_no_flowctl_settings_and_keeps_its_terminal(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("FLOWCTL_STATE", "postgresql://me:secret@db/x")
@@ -85,7 +85,7 @@ def test_code_sees_no_settings_of_ours_and_keeps_its_terminal(
         sys.path[:] = path
 
 
-def test_packages_lie_beside_the_interpreter_of_an_environment(tmp_path: Path) -> None:
+def test_packages_are_found_beside_the_environment_interpreter(tmp_path: Path) -> None:
     folder = tmp_path / "venv" / "lib" / "python3.11" / "site-packages"
     folder.mkdir(parents=True)
     python = str(tmp_path / "venv" / "bin" / "python")

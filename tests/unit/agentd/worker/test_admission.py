@@ -17,8 +17,8 @@ from flowctl.model.calls.plug_messages import ABSENT
 from flowctl.model.ids import alone
 from flowctl.model.networks.flow import Argument, Task
 from flowctl.model.networks.limits import Rate
+from tests.agent_transcript import assigned
 from tests.flows import NOW, item, plug, route, socket
-from tests.playbook import assigned
 
 TASK = Task(
     name="rows",

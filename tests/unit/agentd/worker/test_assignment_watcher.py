@@ -44,9 +44,7 @@ class Away:
         return getattr(self.store, name)
 
 
-def test_trouble_is_told_once_and_taken_back_when_it_is_over(
-    control: Control, tmp_path: Path
-) -> None:
+def test_error_is_reported_once_and_cleared_on_recovery(control: Control, tmp_path: Path) -> None:
     store: Any = Away(control.store)
     said: list[str] = []
     identity = Identity(
@@ -65,7 +63,7 @@ def test_trouble_is_told_once_and_taken_back_when_it_is_over(
     assert said == ["the database is away", ""]
 
 
-def test_functions_are_on_record_at_the_next_tick(control: Control, tmp_path: Path) -> None:
+def test_functions_are_recorded_at_the_next_tick(control: Control, tmp_path: Path) -> None:
     store = control.store
     stores.apply(store, stores.shop())
     stores.beat(store, "h1")
@@ -85,7 +83,7 @@ def test_functions_are_on_record_at_the_next_tick(control: Control, tmp_path: Pa
     assert told == []
 
 
-def test_ended_runs_are_told_once_and_before_the_first_assignment(
+def test_ended_runs_are_reported_once_before_the_first_assignment(
     control: Control, tmp_path: Path
 ) -> None:
     identity = Identity(
@@ -106,7 +104,7 @@ def test_ended_runs_are_told_once_and_before_the_first_assignment(
     assert heard[2:] == [["r2"]]
 
 
-def test_it_looks_rarely_only_where_an_agent_that_lives_rings(
+def test_watcher_polls_slowly_only_if_a_live_agent_sends_wakeups(
     control: Control, tmp_path: Path
 ) -> None:
     identity = Identity(
@@ -144,7 +142,7 @@ class Calendar(SystemClock):
         return self.seconds
 
 
-def test_a_clock_that_is_set_orphans_nobody_and_an_agent_that_is_gone_does(
+def test_clock_change_does_not_orphan_a_worker_but_a_dead_agent_does(
     control: Control, tmp_path: Path
 ) -> None:
     stores.apply(control.store, stores.shop())
@@ -188,7 +186,7 @@ def test_leases_of_a_dead_worker_of_this_name_end_and_its_own_are_renewed(
     assert traffic.owners.lease("w2", [CallId("new")], 60.0) == set()
 
 
-def test_a_worker_confirms_cancellations_when_it_has_ended_what_it_held(
+def test_worker_confirms_cancellations_after_ending_its_held_calls(
     control: Control, tmp_path: Path
 ) -> None:
     stores.apply(control.store, stores.shop())
@@ -214,7 +212,7 @@ def test_a_worker_confirms_cancellations_when_it_has_ended_what_it_held(
     assert control.store.worker_reports.unconfirmed(first + 1) == (["w1"], [])
 
 
-def test_a_running_call_ends_that_a_client_of_an_earlier_release_cancelled(
+def test_running_call_cancelled_by_an_earlier_release_client_ends(
     control: Control, tmp_path: Path
 ) -> None:
     identity = Identity(

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests import crews
+from tests import executor_harness
 from tests.flows import item, route
 
 CODE = """
@@ -59,7 +59,7 @@ async def rows(form):
 """
 
 
-class Stand(crews.Stand):
+class Stand(executor_harness.Stand):
     code = CODE
 
     def call(self, form: str) -> object:

@@ -11,7 +11,7 @@ import pytest
 from agentd.worker.intake.cancellations import Cancellations
 from agentd.worker.intake.triage import key_of
 from flowctl.model.ids import alone
-from tests import crews
+from tests import executor_harness
 from tests.flows import item, route
 
 CODE = """
@@ -26,7 +26,7 @@ def rows(n):
 """
 
 
-class Stand(crews.Stand):
+class Stand(executor_harness.Stand):
     code = CODE
 
 

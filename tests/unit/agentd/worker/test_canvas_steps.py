@@ -32,14 +32,14 @@ def test_the_result_of_a_step_goes_to_its_canvas_alone() -> None:
     assert (usual.pointer, len(usual.outgoing)) == ("", 1)
 
 
-def test_steps_are_recorded_whatever_is_tracked() -> None:
+def test_steps_are_recorded_regardless_of_tracking() -> None:
     from flowctl.model.networks.flow import Track
 
     made = settle(route(track=Track.NONE), message(canvas="c:0"), outcome(), NOW, 0.5)
     assert made.record
 
 
-def test_what_a_generator_yields_is_one_list() -> None:
+def test_generator_output_becomes_one_list() -> None:
     outputs = [CallOutput(b"1"), CallOutput(b'"x"'), CallOutput(b"raw", "text/plain")]
     made = settle(route(), message(canvas="c:0"), outcome(outputs=outputs, scatter=True), NOW, 0.5)
     assert json.loads(made.result.body) == [1, "x", "raw"]
@@ -55,7 +55,7 @@ def test_a_step_that_failed_is_a_dead_letter_unless_failures_are_values() -> Non
     assert reject(route(error), message(canvas="c:0?"), BAD, NOW).outgoing == ()
 
 
-def test_what_a_gate_rejects_fails_as_a_step_and_is_not_tried_again() -> None:
+def test_value_rejected_by_a_gate_fails_the_step_without_retry() -> None:
     gate = route(type=ProcessorType.GATE, retry=Retry(max=1))
     passed = settle(gate, message(canvas="c:0"), outcome(routes=["pass"]), NOW, 0.5)
     assert passed.call.status is CallStatus.FINISHED
@@ -66,7 +66,7 @@ def test_what_a_gate_rejects_fails_as_a_step_and_is_not_tried_again() -> None:
     assert [each.queue for each in made.outgoing] == ["shop.parse.rows.dead"]
 
 
-def test_a_step_that_is_tried_again_keeps_its_place() -> None:
+def test_retried_step_keeps_its_position() -> None:
     again = settle(
         route(retry=Retry(max=1)), message(canvas="c:0?"), outcome(failure=BAD), NOW, 0.5
     )
@@ -89,7 +89,7 @@ def argument(name: str, position: int = 0, kind: str = "POSITIONAL_OR_KEYWORD") 
         ({"input": 5, "named": {"more": 1}}, {"left": 5, "more": 1}),
     ],
 )
-def test_bound_values_and_what_came_in_meet(body: Any, given: Any) -> None:
+def test_bound_values_are_merged_with_the_input(body: Any, given: Any) -> None:
     found = item(route(), body=json.dumps(body).encode(), content_type=BOUND)
     bind(found, [argument("left"), argument("right", 1)])
     assert (json.loads(found.input.body), found.named) == (given, True)
@@ -122,7 +122,7 @@ def test_a_canvas_that_is_a_processor_begins_with_a_message() -> None:
     )
 
 
-def test_what_a_canvas_came_to_leaves_by_its_end() -> None:
+def test_canvas_result_is_sent_from_its_end_socket() -> None:
     end = dataclasses.replace(
         canvas_route("complete"), outbound=(plug("tidy.complete", "store.save"),)
     )
@@ -131,7 +131,7 @@ def test_what_a_canvas_came_to_leaves_by_its_end() -> None:
     assert settle(end, message(canvas="outer:3"), outcome(b"[7]"), NOW, 0.5).pointer == "outer:3"
 
 
-def test_the_failure_of_a_canvas_goes_over_error_plugs_and_is_no_dead_letter() -> None:
+def test_canvas_failure_goes_to_error_plugs_without_a_dead_letter() -> None:
     error = plug("tidy.complete", "alert.send", kind=PlugKind.ERROR)
     told = message(body=msgspec.json.encode(BAD), content_type=FAILURE)
     end = canvas_route("complete")
@@ -143,6 +143,6 @@ def test_the_failure_of_a_canvas_goes_over_error_plugs_and_is_no_dead_letter() -
 
 
 @pytest.mark.parametrize("canvas", ["", "c:0"])
-def test_a_call_that_is_given_up_stays_in_the_trace_of_its_sender(canvas: str) -> None:
+def test_abandoned_call_stays_in_the_trace_of_its_sender(canvas: str) -> None:
     sent = message(canvas=canvas, traceparent="00-trace")
     assert reject(route(), sent, BAD, NOW).traceparent == "00-trace"

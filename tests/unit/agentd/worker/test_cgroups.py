@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from agentd.worker.executors import cgroups
-from tests import crews
+from tests import executor_harness
 from tests.flows import item, route
 
 MIB = 1 << 20
@@ -20,7 +20,7 @@ OWN_LIMIT = "low 0\nhigh 0\nmax 40\noom 1\noom_kill 2\noom_group_kill 1\n"
 WHOLE_HOST = "low 0\nhigh 0\nmax 0\noom 0\noom_kill 1\noom_group_kill 1\n"
 
 
-class Stand(crews.Stand):
+class Stand(executor_harness.Stand):
     code = "import time\ndef rows(seconds): time.sleep(seconds)"
     memory = 256 * MIB
 
@@ -46,7 +46,7 @@ def parent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         (WHOLE_HOST, "killed", "the executor was ended by SIGKILL"),
     ],
 )
-def test_the_call_whose_executor_the_kernel_ended_tells_why(
+def test_call_reports_why_the_kernel_killed_its_executor(
     tmp_path: Path, parent: Path, events: str, kind: str, message: str
 ) -> None:
     stand = Stand(tmp_path, 2)

@@ -81,7 +81,7 @@ def outcome(id_: str) -> Commit:
     return Commit(item(route(), call_id=id_), finished(id_))
 
 
-def test_who_is_in_a_hurry_takes_along_what_lingers(
+def test_urgent_commit_includes_delayed_records(
     keeper: Committer, traffic: Traffic, done: Event
 ) -> None:
     keeper.commit([outcome("a")], AGES)
@@ -91,7 +91,7 @@ def test_who_is_in_a_hurry_takes_along_what_lingers(
     assert traffic.batches == [["a", "b", "c"]]
 
 
-def test_what_lingers_is_committed_in_time(
+def test_delayed_records_are_committed_in_time(
     keeper: Committer, traffic: Traffic, done: Event
 ) -> None:
     keeper.commit([outcome("a")], 0.01)
@@ -99,13 +99,15 @@ def test_what_lingers_is_committed_in_time(
     assert traffic.batches == [["a"]]
 
 
-def test_nothing_lingers_when_the_worker_stops(keeper: Committer, traffic: Traffic) -> None:
+def test_delayed_records_are_flushed_when_the_worker_stops(
+    keeper: Committer, traffic: Traffic
+) -> None:
     keeper.commit([outcome("a")], AGES)
     keeper.stop(PATIENCE)
     assert traffic.batches == [["a"]]
 
 
-def test_it_ticks_at_its_pace_and_when_somebody_nudges(
+def test_committer_ticks_periodically_and_on_wakeup(
     keeper: Committer, done: Event, ticks: SimpleQueue[str]
 ) -> None:
     assert ticks.get(timeout=PATIENCE) == "tick"
@@ -117,9 +119,7 @@ def test_it_ticks_at_its_pace_and_when_somebody_nudges(
     assert ticks.get(timeout=PATIENCE) == "tick"
 
 
-def test_it_is_behind_with_what_calls_tell_until_the_state_takes_it(
-    keeper: Committer, traffic: Traffic
-) -> None:
+def test_committer_lags_until_call_events_are_stored(keeper: Committer, traffic: Traffic) -> None:
     event = LogLine(id=0, at=NOW, kind="call", object="c1", action="log", note="{}")
     traffic.is_away = True
     keeper.begin([], emitted=[event])

@@ -35,7 +35,7 @@ def sent(call_id: str = "c1", **fields: Any) -> ActiveCall:
     return item(route(), call_id=call_id, keyed=True, **fields)
 
 
-def test_one_worker_runs_a_call_until_its_outcome_is_on_record(store: Store) -> None:
+def test_call_runs_on_one_worker_until_its_outcome_is_recorded(store: Store) -> None:
     one, other = worker(store, "w1"), worker(store, "w2")
     first, second = sent(), sent()
     assert one.judge([first]).run == [first]
@@ -46,7 +46,7 @@ def test_one_worker_runs_a_call_until_its_outcome_is_on_record(store: Store) -> 
     assert other.judge([third := sent("c2")]).run == [third]
 
 
-def test_a_call_that_was_given_up_runs_elsewhere(store: Store) -> None:
+def test_released_call_runs_on_another_worker(store: Store) -> None:
     one, other = worker(store, "w1"), worker(store, "w2")
     one.judge([sent("c1"), sent("c2")])
     one.release(["c1"])
@@ -62,7 +62,7 @@ def test_a_later_attempt_covers_the_earlier_ones(store: Store) -> None:
     assert (verdict.ended, verdict.run) == ([early], [late])
 
 
-def test_outputs_are_sent_again_only_for_what_was_delivered_again(store: Store) -> None:
+def test_outputs_are_resent_only_for_redelivered_messages(store: Store) -> None:
     """The sender's repeat of a message has nothing to do with whether its outputs were sent."""
     store.traffic.recorder.commit([finished("c1", outgoing("d1"))])
     judge = worker(store, "w1").judge

@@ -20,12 +20,12 @@ def test_a_value_becomes_a_document_of_its_channel() -> None:
     assert told["data"] == {"rows": 7}
 
 
-def test_too_large_a_value_is_told_as_such() -> None:
+def test_oversized_value_is_reported() -> None:
     event = emission(message(), PLACE, "log", b"1" * (MOST_DATA + 1), NOW)
     assert json.loads(event.note)["data"] == {"too_large": MOST_DATA + 1}
 
 
-def test_what_there_is_no_room_for_is_counted() -> None:
+def test_events_over_the_limit_are_counted() -> None:
     emitted = EmittedEvents()
     for number in range(MAX_EVENTS + 3):
         emitted.take(emission(message(), PLACE, "data", str(number).encode(), NOW))
@@ -35,7 +35,7 @@ def test_what_there_is_no_room_for_is_counted() -> None:
     assert emitted.give() == []
 
 
-def test_a_value_that_is_nested_too_deep_to_be_read_is_told_as_such() -> None:
+def test_too_deeply_nested_value_is_reported() -> None:
     deep, wide = b"[" * 5000 + b"]" * 5000, b"[" + b'{"[":"\\"["},' * 500 + b"0]"
     notes = [emission(message(), PLACE, "data", body, NOW).note for body in (deep, wide)]
     found = [json.loads(note)["data"] for note in notes]

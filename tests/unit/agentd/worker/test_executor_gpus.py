@@ -17,11 +17,11 @@ from agentd.worker.executors.executor_setup import make_executor
 from agentd.worker.status_report import WAITS_FOR_GPUS, StatusReporter, WorkerSnapshot
 from flowctl.model.networks.reservations import Reservation
 from flowctl.model.states import WorkerStatus
-from tests import crews
-from tests.playbook import SITE, Playbook, assigned
+from tests import executor_harness
+from tests.agent_transcript import SITE, Playbook, assigned
 
 
-class Stand(crews.Stand):
+class Stand(executor_harness.Stand):
     """Executors with a GPU each, on a host with two."""
 
     def __init__(self, folder: Path, executors: int) -> None:

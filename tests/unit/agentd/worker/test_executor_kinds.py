@@ -16,7 +16,7 @@ from agentd.worker.executors.process import ExecutorProcess
 from agentd.worker.intake.prefetch import MeanDuration
 from flowctl.clock import Clock
 from flowctl.model.calls.messages import Message
-from tests import crews
+from tests import executor_harness
 from tests.flows import item, route
 
 PROGRAM = """
@@ -87,12 +87,14 @@ class ConcurrentExecutor:
         self._calls.clear()
 
 
-class Stand(crews.Stand):
+class Stand(executor_harness.Stand):
     kind = ConcurrentExecutor
 
     def __init__(self, folder: Path) -> None:
         self.program = folder / "concurrent_executor.py"
-        self.program.write_text(PROGRAM.format(root=str(Path(crews.__file__).parent.parent)))
+        self.program.write_text(
+            PROGRAM.format(root=str(Path(executor_harness.__file__).parent.parent))
+        )
         super().__init__(folder)
 
     def start(self, call_id: str, body: bytes = b'"hang"') -> bool:

@@ -17,7 +17,7 @@ from agentd.worker.executors.pool import STOP_LIMIT
 from agentd.worker.executors.serial import RECALL_AFTER
 from agentd.worker.intake.prefetch import MAX_LINGER, MeanDuration
 from flowctl.model.calls.messages import Outgoing
-from tests import crews
+from tests import executor_harness
 from tests.flows import item, message, route
 from tests.stores import finished
 
@@ -38,7 +38,7 @@ def rows(n):
 """
 
 
-class Stand(crews.Stand):
+class Stand(executor_harness.Stand):
     code = CODE
 
     def journal(self) -> list[str]:
@@ -57,7 +57,7 @@ def call(number: int) -> ActiveCall:
     return item(route(), call_id=f"c{number}", body=body)
 
 
-def test_what_lies_behind_a_long_call_is_taken_back_and_runs_once(stand: Stand) -> None:
+def test_call_queued_behind_a_long_call_is_recalled_and_runs_once(stand: Stand) -> None:
     items = [call(number) for number in range(6)]
     stand.give(items)
     assert stand.crew.supervise() == RECALL_AFTER
@@ -77,7 +77,7 @@ def test_what_lies_behind_a_long_call_is_taken_back_and_runs_once(stand: Stand) 
     ]
 
 
-def test_more_is_held_as_soon_as_a_few_short_calls_have_ended(stand: Stand) -> None:
+def test_prefetch_grows_after_a_few_short_calls(stand: Stand) -> None:
     assert stand.crew.window() == 2
     for number in range(1, 10):
         assert stand.crew.take(call(number))
@@ -86,7 +86,7 @@ def test_more_is_held_as_soon_as_a_few_short_calls_have_ended(stand: Stand) -> N
     assert stand.crew.window() > 2
 
 
-def test_a_crash_after_a_recall_is_the_fault_of_the_call_that_ran(stand: Stand) -> None:
+def test_crash_after_a_recall_is_attributed_to_the_running_call(stand: Stand) -> None:
     items = [call(number) for number in range(3)]
     stand.give(items)
     assert stand.crew.supervise() == RECALL_AFTER
@@ -101,7 +101,7 @@ def test_a_crash_after_a_recall_is_the_fault_of_the_call_that_ran(stand: Stand) 
     assert stand.returned == items[1:]
 
 
-def test_a_generator_without_an_end_fails_before_it_fills_the_memory_of_its_worker(
+def test_endless_generator_fails_before_exhausting_worker_memory(
     stand: Stand, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("agentd.worker.executors.outcomes.MAX_YIELDED", 4 << 20)
@@ -116,7 +116,7 @@ def test_a_generator_without_an_end_fails_before_it_fills_the_memory_of_its_work
     assert stand.returned == items[1:]
 
 
-def test_an_executor_that_was_let_go_ends_though_a_thread_of_its_code_goes_on(
+def test_dismissed_executor_exits_despite_a_running_user_thread(
     stand: Stand,
 ) -> None:
     stand.give([call(-2)])
@@ -131,7 +131,7 @@ def test_an_executor_that_was_let_go_ends_though_a_thread_of_its_code_goes_on(
 
 
 @pytest.mark.parametrize(("mean", "shares"), [(0.00001, [5, 0]), (0.002, [3, 2]), (2.0, [1, 1])])
-def test_only_calls_of_next_to_nothing_share_an_executor_while_another_is_free(
+def test_only_very_short_calls_share_an_executor_while_another_is_free(
     tmp_path: Path, mean: float, shares: list[int]
 ) -> None:
     stand = Stand(tmp_path, executors=2)
@@ -143,7 +143,7 @@ def test_only_calls_of_next_to_nothing_share_an_executor_while_another_is_free(
     assert found == shares
 
 
-def test_who_grows_keeps_the_executors_there_are(tmp_path: Path) -> None:
+def test_scaling_up_keeps_existing_executors(tmp_path: Path) -> None:
     stand = Stand(tmp_path, executors=2)
     before = {executor.process.pid for executor in stand.crew.pool}
     stand.crew.pool.size = 3
@@ -156,7 +156,7 @@ def test_who_grows_keeps_the_executors_there_are(tmp_path: Path) -> None:
     assert count == 3
 
 
-def test_a_host_that_has_no_room_for_a_process_costs_no_other_executor(
+def test_failure_to_spawn_a_process_affects_no_other_executor(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def refuse(*_arguments: object, **_options: object) -> None:
@@ -181,7 +181,7 @@ def test_a_host_that_has_no_room_for_a_process_costs_no_other_executor(
     stand.crew.close()
 
 
-def test_a_pool_is_at_rest_while_all_that_are_wanted_have_nothing_to_do(stand: Stand) -> None:
+def test_pool_is_idle_when_all_desired_executors_are_idle(stand: Stand) -> None:
     pool = stand.crew.pool
     assert pool.is_idle
     stand.give([call(1)])

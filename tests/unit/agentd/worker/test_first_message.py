@@ -22,8 +22,8 @@ from flowctl.model.cluster.placement import Create
 from flowctl.model.networks.reservations import Reservation
 from flowctl.services.control import Control
 from tests import stores
+from tests.agent_transcript import assigned
 from tests.cluster import has_ended, until
-from tests.playbook import assigned
 from tests.unit.schedulerd.conftest import HandClock
 
 

@@ -66,7 +66,7 @@ def test_names_that_would_lose_the_value_are_refused(through: Route, name: str) 
         write(through, name)
 
 
-def test_another_network_is_told_of_failures_and_the_message_stays() -> None:
+def test_other_network_receives_failures_and_the_message_is_kept() -> None:
     failed = outcome(failure=Failure(type="ValueError", message="boom"))
     sent = settle(route(ALARM), message(), failed, NOW, 0.5)
     assert [out.queue for out in sent.outgoing] == ["desk.alarm.note", "shop.parse.rows.dead"]

@@ -20,9 +20,7 @@ FRAMES = st.lists(
 
 
 @given(FRAMES, st.integers(1, 50))
-def test_frames_come_out_as_they_went_in(
-    frames: list[tuple[Kind, dict[str, int], bytes]], size: int
-) -> None:
+def test_frames_round_trip(frames: list[tuple[Kind, dict[str, int], bytes]], size: int) -> None:
     stream = b"".join(pack(kind, head, body) for kind, head, body in frames)
     reader = Reader()
     found = [f for at in range(0, len(stream), size) for f in reader.feed(stream[at : at + size])]

@@ -8,7 +8,7 @@ import pytest
 
 from agentd.worker.call.masking import Mask
 from agentd.worker.executors.executor import Executor
-from tests import crews
+from tests import executor_harness
 from tests.flows import item, route
 
 KEY = "sk_lüve_77"
@@ -31,7 +31,7 @@ threading.Thread(target=write, daemon=True).start()
 """
 
 
-class Stand(crews.Stand):
+class Stand(executor_harness.Stand):
     code = CODE
 
     def _make(self, number: int) -> Executor:

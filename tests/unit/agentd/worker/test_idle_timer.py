@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from agentd.worker.idle_timer import IdleTimer
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import DeploymentStatus, Desired
-from tests.playbook import assigned
+from tests.agent_transcript import assigned
 
 
 class Time:
@@ -30,7 +30,7 @@ def replace_status(wanted: Assignment, status: DeploymentStatus) -> Assignment:
     return replace(wanted, deployment=replace(wanted.deployment, status=status))
 
 
-def test_it_is_over_after_the_time_without_calls() -> None:
+def test_timer_expires_after_the_idle_period() -> None:
     time = Time()
     idle, wanted = timer(time), assigned(idle_after=60.0)
     time.now += 59

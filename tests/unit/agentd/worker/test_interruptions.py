@@ -11,7 +11,7 @@ import pytest
 from agentd.runtime.interrupts import GRACE
 from agentd.worker.executors.interruption import DUMP_SECONDS
 from flowctl.model.calls.messages import Failure
-from tests import crews
+from tests import executor_harness
 from tests.flows import item, route
 
 HEAD = """
@@ -46,16 +46,18 @@ pathlib.Path("started").touch()
 time.sleep(600)
 """
 
-Start = Callable[..., crews.Stand]
+Start = Callable[..., executor_harness.Stand]
 
 
 @pytest.fixture
 def start(tmp_path: Path) -> Iterator[Start]:
     """Return a function that starts a call of some code, and returns when it hangs."""
-    stands: list[crews.Stand] = []
+    stands: list[executor_harness.Stand] = []
 
-    def run(body: str = "", command: tuple[str, ...] = ()) -> crews.Stand:
-        stand = type("Stand", (crews.Stand,), {"code": HEAD + body, "command": command})(tmp_path)
+    def run(body: str = "", command: tuple[str, ...] = ()) -> executor_harness.Stand:
+        stand = type("Stand", (executor_harness.Stand,), {"code": HEAD + body, "command": command})(
+            tmp_path
+        )
         stands.append(stand)
         stand.give([item(route())])
         stand.turn_until((tmp_path / "started").exists)
@@ -65,12 +67,12 @@ def start(tmp_path: Path) -> Iterator[Start]:
     stands[0].crew.close()
 
 
-def time_out(stand: crews.Stand) -> None:
+def time_out(stand: executor_harness.Stand) -> None:
     stand.clock.seconds += 2
     stand.crew.end_late(2.0)
 
 
-def failure_of(stand: crews.Stand) -> Failure:
+def failure_of(stand: executor_harness.Stand) -> Failure:
     stand.turn_until(lambda: stand.ended)
     ((_, outcome),) = stand.ended
     assert outcome.failure is not None
@@ -103,7 +105,7 @@ def test_a_cancellation_passes_handlers_of_ordinary_exceptions(start: Start) -> 
     assert (stand.folder / "clean").exists()
 
 
-def test_a_program_gets_sigterm(start: Start) -> None:
+def test_interrupted_program_gets_sigterm(start: Start) -> None:
     stand = start(command=(sys.executable, "-c", PROGRAM))
     stand.crew.cut_short()
     assert failure_of(stand).type == "interrupted"

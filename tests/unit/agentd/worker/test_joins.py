@@ -52,7 +52,7 @@ def test_an_argument_is_one_value_of_a_zip() -> None:
     )
 
 
-def test_by_run_only_values_of_the_same_run_meet() -> None:
+def test_join_by_run_combines_only_values_of_the_same_run() -> None:
     through = route(inbound=LEFT, join=Join(mode=JoinMode.LATEST, by_run=True))
     found = arrival(item(through), SIGNATURE)
     assert (found.mode, found.slot.key) == ("latest", "r1")
@@ -65,7 +65,7 @@ def sent(argument: str, together: str = "", **join: Any) -> ActiveCall:
 
 
 @pytest.mark.parametrize("join", [{}, {"mode": JoinMode.LATEST}, {"by_run": True}])
-def test_arguments_of_one_call_meet_each_other_alone(join: dict[str, Any]) -> None:
+def test_arguments_of_one_call_are_joined_only_with_each_other(join: dict[str, Any]) -> None:
     names = "scale,right,left"
     found = [arrival(sent(name, names, **join), SIGNATURE) for name in names.split(",")]
     assert {(each.mode, each.slot.key, each.needs) for each in found} == {
@@ -73,23 +73,23 @@ def test_arguments_of_one_call_meet_each_other_alone(join: dict[str, Any]) -> No
     }
 
 
-def test_arguments_that_are_not_all_meet_what_comes_from_elsewhere() -> None:
+def test_partial_arguments_are_joined_with_values_from_other_sources() -> None:
     found = arrival(sent("left", "left,scale"), SIGNATURE)
     assert (found.slot.key, found.needs) == ("", ("left", "right"))
 
 
 @pytest.mark.parametrize("made", [sent("lef"), sent("left", "left,lef"), sent("rest")])
-def test_an_argument_that_is_none_is_refused_before_it_meets_others(made: ActiveCall) -> None:
+def test_unknown_argument_is_rejected_before_joining(made: ActiveCall) -> None:
     with pytest.raises(Malformed, match="has no argument"):
         arrival(made, SIGNATURE)
 
 
-def test_any_argument_may_be_named_where_the_function_takes_any() -> None:
+def test_function_with_kwargs_accepts_any_argument_name() -> None:
     anything = [*SIGNATURE, Argument(name="more", position=5, kind="VAR_KEYWORD")]
     assert arrival(sent("colour"), anything).slot.argument == "colour"
 
 
-def test_a_gather_takes_its_place_from_the_scatter() -> None:
+def test_gather_takes_its_position_from_the_scatter() -> None:
     gathers = (Gather("read.file", "p", 4, 9), Gather("other.x", "q", 0, 1))
     found = arrival(item(route(inbound=GATHER), gathers=gathers, plug=GATHER.name), [])
     assert (found.mode, found.slot.argument, found.total) == ("gather", "4", 9)
@@ -115,7 +115,7 @@ def test_values_of_an_earlier_release_are_gathered_after_their_generator_was_ren
         arrival(ambiguous, [])
 
 
-def test_what_did_not_come_out_of_the_scatter_is_refused() -> None:
+def test_value_from_outside_the_scatter_is_rejected() -> None:
     with pytest.raises(Malformed, match=r"read\.file"):
         arrival(item(route(inbound=GATHER)), [])
 

@@ -19,7 +19,7 @@ pytestmark = pytest.mark.process
 BASE = getattr(sys, "_base_executable", sys.executable)
 
 
-def test_only_what_is_allowed_is_inherited() -> None:
+def test_only_allowed_variables_are_inherited() -> None:
     environ = {"PATH": "/bin", "LC_ALL": "C", "FLOWCTL_BROKER": "amqp://a:b@c", "AWS_SECRET": "s"}
     assert clean_environment(environ) == {"PATH": "/bin", "LC_ALL": "C"}
 
@@ -64,7 +64,7 @@ def test_the_program_runs_as_a_script_does_but_from_its_bytecode(tmp_path: Path)
     close(launched)
 
 
-def test_the_interpreter_that_is_not_there_leaves_no_descriptor(tmp_path: Path) -> None:
+def test_missing_interpreter_leaks_no_descriptor(tmp_path: Path) -> None:
     before = len(list(Path("/proc/self/fd").iterdir()))
     with pytest.raises(FileNotFoundError):
         spawn("/nowhere/python", env={}, cwd=tmp_path)
@@ -72,7 +72,7 @@ def test_the_interpreter_that_is_not_there_leaves_no_descriptor(tmp_path: Path) 
     assert len(list(Path("/proc/self/fd").iterdir())) <= before
 
 
-def test_all_that_descends_is_ended_even_what_left_the_session(tmp_path: Path) -> None:
+def test_all_descendants_are_terminated_even_outside_the_session(tmp_path: Path) -> None:
     code = """
 import os, subprocess, time
 def f(x):
@@ -101,5 +101,5 @@ def f(x):
     close(launched)
 
 
-def test_a_stranger_with_the_same_number_is_left_alone() -> None:
+def test_unrelated_process_with_a_reused_pid_is_not_touched() -> None:
     assert find_group(1, "no such token") == set()

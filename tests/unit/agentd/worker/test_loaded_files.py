@@ -86,7 +86,7 @@ def worker(tmp_path: Path) -> Worker:
     return made
 
 
-def test_the_first_that_holds_edited_files_replaces_the_others(worker: Worker) -> None:
+def test_first_executor_with_edited_files_replaces_the_others(worker: Worker) -> None:
     worker.begin(3, "a = 2")
     assert worker.edited() == (str(worker.module),)
     assert worker.pool.retired == []  # it may turn out to be broken
@@ -95,7 +95,7 @@ def test_the_first_that_holds_edited_files_replaces_the_others(worker: Worker) -
     assert worker.edited() == ()
 
 
-def test_one_that_started_before_the_edit_does_not_stay(worker: Worker) -> None:
+def test_executor_started_before_the_edit_is_replaced(worker: Worker) -> None:
     worker.begin(3)
     worker.begin(4, "a = 2")
     worker.serve(4)
@@ -103,13 +103,13 @@ def test_one_that_started_before_the_edit_does_not_stay(worker: Worker) -> None:
     assert worker.pool.retired == [1, 2, 3]
 
 
-def test_an_unchanged_file_replaces_nobody(worker: Worker) -> None:
+def test_unchanged_file_replaces_no_executor(worker: Worker) -> None:
     worker.begin(3, "a = 1")
     worker.serve(3)
     assert worker.pool.retired == []
 
 
-def test_broken_files_are_known_where_nothing_else_serves(worker: Worker) -> None:
+def test_broken_files_are_reported_if_no_other_executor_serves(worker: Worker) -> None:
     worker.begin(3, "a = ")
     assert worker.edited() == (str(worker.module),)  # the others hold what was there before
     worker.pool.ready.clear()
@@ -117,7 +117,7 @@ def test_broken_files_are_known_where_nothing_else_serves(worker: Worker) -> Non
     assert worker.edited() == ()
 
 
-def test_code_that_writes_code_does_not_replace_itself_for_ever(worker: Worker) -> None:
+def test_self_modifying_code_causes_no_restart_loop(worker: Worker) -> None:
     for number in range(3, 3 + 2 * loaded_files.MAX_REPLACEMENTS):
         worker.begin(number, f"a = {number}")
         worker.serve(number)

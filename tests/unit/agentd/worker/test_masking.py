@@ -37,7 +37,7 @@ def test_a_value_is_masked_wherever_writes_divide_it(cuts: list[int], value: str
 
 
 @pytest.mark.parametrize("value", ["pass\rx", "\x1b[31m", "\x1b[31mab"])
-def test_what_control_sequences_leave_of_a_value_is_not_masked_if_it_is_short(value: str) -> None:
+def test_short_remainder_of_a_value_after_control_sequences_is_not_masked(value: str) -> None:
     assert shown(Mask([value]), ["abx 31m\n"]) == "abx 31m\n"
 
 

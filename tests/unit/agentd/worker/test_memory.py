@@ -11,7 +11,7 @@ import pytest
 from agentd.worker.call.routing import CallEnd, settle
 from flowctl.clock import SystemClock
 from flowctl.model.states import CallStatus
-from tests import crews
+from tests import executor_harness
 from tests.flows import NOW, item, message, route
 
 pytestmark = pytest.mark.process
@@ -55,7 +55,7 @@ def rows(order):
 """
 
 
-class Stand(crews.Stand):
+class Stand(executor_harness.Stand):
     """Its clock runs: what is measured changes with time."""
 
     code = CODE
@@ -77,7 +77,7 @@ class Stand(crews.Stand):
 
 @pytest.fixture
 def stand(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Stand]:
-    monkeypatch.setattr(crews, "Still", SystemClock)
+    monkeypatch.setattr(executor_harness, "Still", SystemClock)
     made = Stand(tmp_path)
     yield made
     made.crew.close()
@@ -96,12 +96,14 @@ def test_a_call_that_uses_too_much_fails_and_names_the_limit(stand: Stand, what:
 @pytest.mark.parametrize(
     ("what", "size"), [("reserves", 4000), ("reads", 1000), ("shares", 120), ("takes", 150)]
 )
-def test_what_needs_no_memory_does_not_count(stand: Stand, what: str, size: int) -> None:
+def test_unused_allocations_do_not_count_towards_the_limit(
+    stand: Stand, what: str, size: int
+) -> None:
     outcome = stand.run(what, size)
     assert (outcome.failure, json.loads(outcome.result.body)) == (None, what)
 
 
-def test_what_earlier_calls_left_costs_no_later_call(stand: Stand) -> None:
+def test_memory_left_by_earlier_calls_does_not_fail_a_later_call(stand: Stand) -> None:
     assert stand.run("keeps", 190).failure is None
     outcome = stand.run("takes", 100)
     assert outcome.failure is not None

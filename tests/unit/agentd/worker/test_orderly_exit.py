@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests import crews
+from tests import executor_harness
 from tests.flows import item, route
 
 WRITERS = {
@@ -30,7 +30,7 @@ PROGRAM = "import sys\nfor line in sys.stdin: print(1)\nopen('out', 'w').write('
 
 
 def written_at_exit(folder: Path, **source: object) -> str:
-    stand = type("Stand", (crews.Stand,), source)(folder)
+    stand = type("Stand", (executor_harness.Stand,), source)(folder)
     try:
         stand.give([item(route())])
         stand.turn_until(lambda: stand.ended)

@@ -169,7 +169,7 @@ def test_an_agent_with_capabilities_passes_none_of_them_on() -> None:
 
 
 @needs_root
-def test_who_may_be_used() -> None:
+def test_allowed_run_as_users() -> None:
     own = pwd.getpwuid(os.geteuid()).pw_name
     assert find_user("", []) is None
     assert find_user(own, []) is None

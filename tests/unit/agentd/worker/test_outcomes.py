@@ -24,7 +24,7 @@ def test_a_return_value_ends_the_call() -> None:
     )
 
 
-def test_a_generator_s_outputs_are_kept_in_order() -> None:
+def test_generator_outputs_are_kept_in_order() -> None:
     made = item(route())
     for body in (b"1", b"2"):
         head = {"plug": None, "content_type": "application/json"}
@@ -51,7 +51,7 @@ def test_an_exception_is_a_failure_with_its_traceback() -> None:
     assert (found.failure.type, found.failure.message) == ("KeyError", "a\ufffdb")
 
 
-def test_what_is_printed_is_in_the_record_and_lines_are_logged(
+def test_printed_output_is_recorded_and_logged(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     made = item(route())
@@ -69,14 +69,14 @@ def test_what_is_printed_is_in_the_record_and_lines_are_logged(
     ("status", "words"),
     [(-signal.SIGSEGV, "SIGSEGV"), (-signal.SIGKILL, "SIGKILL"), (3, "exited with 3")],
 )
-def test_a_crash_says_how_the_executor_ended(status: int, words: str) -> None:
+def test_crash_reports_how_the_executor_exited(status: int, words: str) -> None:
     found = crashed(item(route()), status, CLOCK)
     assert found.failure is not None
     assert found.failure.type == "killed"
     assert words in found.failure.message
 
 
-def test_late_and_cancelled_calls_are_failures_of_their_own_kind() -> None:
+def test_timed_out_and_cancelled_calls_have_distinct_failure_kinds() -> None:
     late, ended = timed_out(item(route()), 2.5, CLOCK), cancelled(item(route()), CLOCK)
     assert late.failure is not None
     assert ended.failure is not None

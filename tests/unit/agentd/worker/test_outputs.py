@@ -119,7 +119,7 @@ def test_after_a_lost_connection_all_is_published_again_as_repeats(
     assert done.get(timeout=PATIENCE) is made
 
 
-def test_what_no_queue_takes_stays_in_the_outbox(done: SimpleQueue[Batch]) -> None:
+def test_message_that_no_queue_accepts_stays_in_the_outbox(done: SimpleQueue[Batch]) -> None:
     """Its calls are done nevertheless: the scheduler knows what to do with it."""
     broker = Broker(q=9)
     sender = outputs(broker, done)
@@ -130,7 +130,7 @@ def test_what_no_queue_takes_stays_in_the_outbox(done: SimpleQueue[Batch]) -> No
     assert [each.message.id for each in made.outgoing] == ["a", "b"]
 
 
-def test_what_waits_for_long_is_told_until_it_is_leased(done: SimpleQueue[Batch]) -> None:
+def test_long_blocked_output_is_reported_until_leased(done: SimpleQueue[Batch]) -> None:
     broker = Broker(q=0)
     sender = outputs(broker, done)
     sender.publish(made := batch("a"))

@@ -25,7 +25,7 @@ def read(permits: Permits) -> bytes:
     return os.read(permits.theirs, 1)
 
 
-def test_what_was_begun_cannot_be_taken_back(permits: Permits) -> None:
+def test_started_call_cannot_be_recalled(permits: Permits) -> None:
     permits.give(3)
     assert read(permits) == b"R"
     assert permits.take_back(64) == 2
@@ -33,7 +33,7 @@ def test_what_was_begun_cannot_be_taken_back(permits: Permits) -> None:
     assert [read(permits), read(permits)] == [b"D", b"D"]
 
 
-def test_only_the_last_are_taken_and_the_order_of_the_frames_is_kept(permits: Permits) -> None:
+def test_only_the_last_calls_are_recalled_and_frame_order_is_kept(permits: Permits) -> None:
     permits.give(3)
     assert permits.take_back(1) == 1
     permits.give(2)
@@ -47,7 +47,7 @@ def test_the_executor_still_waits_for_a_permit(permits: Permits) -> None:
     assert os.get_blocking(permits.theirs)
 
 
-def test_each_call_is_begun_or_taken_back_and_never_both(permits: Permits) -> None:
+def test_each_call_is_started_or_recalled_but_never_both(permits: Permits) -> None:
     found: Counter[bytes] = Counter()
     turn = threading.Condition()
 

@@ -10,7 +10,7 @@ def test_nothing_is_held_without_executors() -> None:
     assert window(MeanDuration(), 0) == 0
 
 
-def test_before_anything_is_measured_one_more_than_executors() -> None:
+def test_initial_prefetch_is_executors_plus_one() -> None:
     assert window(MeanDuration(), 4) == 5
     assert ahead(MeanDuration()) == 1
 
@@ -24,12 +24,12 @@ def test_one_long_call_narrows_the_window_at_once() -> None:
     assert window(pace, 2) == 3
 
 
-def test_a_call_that_does_not_end_keeps_nothing_waiting_behind_it() -> None:
+def test_nothing_is_prefetched_behind_a_stuck_call() -> None:
     assert window(MeanDuration(mean=0.001, seen=50), 2, stuck=True) == 2
 
 
 @given(st.lists(st.floats(1, 100), min_size=8), st.integers(1, 64))
-def test_long_calls_are_never_hoarded(durations: list[float], executors: int) -> None:
+def test_long_calls_are_never_prefetched_in_excess(durations: list[float], executors: int) -> None:
     pace = MeanDuration()
     for duration in durations:
         pace.observe(duration)

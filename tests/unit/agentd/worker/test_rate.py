@@ -17,7 +17,7 @@ def started(bucket: TokenBucket, until: float, step: float = 0.01) -> int:
     return count
 
 
-def test_no_rate_never_waits() -> None:
+def test_unlimited_rate_never_waits() -> None:
     assert TokenBucket(None).wait(0.0) == 0.0
 
 
@@ -25,21 +25,21 @@ def test_no_rate_never_waits() -> None:
     ("scope", "workers", "expected"),
     [(RateScope.WORKER, 4, 100), (RateScope.PROCESSOR, 4, 25), (RateScope.PROCESSOR, 1, 100)],
 )
-def test_the_rate_is_shared_as_its_scope_says(
+def test_rate_is_shared_according_to_its_scope(
     scope: RateScope, workers: int, expected: int
 ) -> None:
     count = started(TokenBucket(Rate(calls=600, per=60, scope=scope), workers), until=10)
     assert count == pytest.approx(expected, abs=3)
 
 
-def test_it_says_how_long_to_wait() -> None:
+def test_limiter_returns_the_wait_time() -> None:
     bucket = TokenBucket(Rate(calls=1, per=2))
     assert bucket.wait(0.0) == 0.0
     bucket.take()
     assert bucket.wait(0.5) == pytest.approx(1.5)
 
 
-def test_it_holds_what_may_start_soon() -> None:
+def test_limiter_prefetches_calls_that_may_start_soon() -> None:
     """The window changes seldom, though the number of running calls changes at every look."""
     slow = TokenBucket(Rate(calls=1, per=1))
     assert [slow.window(running, 0.5) for running in (0, 1, 0, 1, 8, 5, 0)] == [1, 2, 2, 2, 9, 9, 1]

@@ -17,7 +17,7 @@ def item(reply_to: str = "here") -> ActiveCall:
     return ActiveCall([(1, 1)], message(reply_to=reply_to), route(), NOON)
 
 
-def test_who_asked_is_told_what_was_returned() -> None:
+def test_requester_receives_the_return_value() -> None:
     mine = item()
     ((asked, answer),) = replies_of(mine, finished("c1", result=b"[1]"))
     assert asked is mine.message
@@ -25,7 +25,7 @@ def test_who_asked_is_told_what_was_returned() -> None:
     assert replies_of(item(""), finished("c1")) == []
 
 
-def test_a_failure_is_told_and_a_retry_is_not() -> None:
+def test_failure_sends_a_reply_and_retry_does_not() -> None:
     failed = finished("c1", result=None, status=CallStatus.FAILED)
     failed.call = replace(failed.call, failure=Failure(type="E", message="no"))
     ((_, answer),) = replies_of(item(), failed)
@@ -35,14 +35,14 @@ def test_a_failure_is_told_and_a_retry_is_not() -> None:
     assert replies_of(item(), again) == []
 
 
-def test_all_whose_values_met_are_told() -> None:
+def test_all_senders_of_joined_values_get_a_reply() -> None:
     mine = item()
     mine.joined = (message("c0", reply_to="there"), message("c9"))
     told = replies_of(mine, finished("c1", result=b"1"))
     assert [asked.id for asked, _ in told] == ["c1", "c0"]
 
 
-def test_what_was_finished_before_is_hinted_at() -> None:
+def test_already_finished_call_sends_a_hint() -> None:
     ((asked, hint),) = replies_from_record([item()])
     assert asked.reply_to == "here"
     assert not is_whole(hint)

@@ -29,7 +29,7 @@ def test_a_result_goes_to_every_result_plug_and_to_no_error_plug() -> None:
     assert done.result == Value(b"[1]")
 
 
-def test_outputs_have_ids_that_a_repeat_makes_again() -> None:
+def test_output_ids_are_deterministic() -> None:
     first, second = (settle(route(SAVE), message(), outcome(), NOW, luck) for luck in (0.1, 0.9))
     assert [o.message.id for o in first.outgoing] == [o.message.id for o in second.outgoing]
     assert first.outgoing[0].message.id == child_call_id(message().id, SAVE.name, 0)
@@ -59,7 +59,7 @@ def test_a_failure_without_an_error_plug_goes_to_the_dead_letters_with_its_reaso
     assert done.call.outputs == 0, "a dead letter is no output: its run is over"
 
 
-def test_an_output_that_no_broker_takes_is_a_failure_that_says_so() -> None:
+def test_unpublishable_output_fails_with_the_reason() -> None:
     large = b"x" * (MAX_SENT + 1)
     done = settle(route(SAVE, ALARM), message(), outcome(large), NOW, 0.5)
     assert [o.queue for o in done.outgoing] == [ALARM.queue]
@@ -88,13 +88,13 @@ def test_a_retry_goes_back_to_the_queue_it_came_from_with_its_next_attempt() -> 
         (Retry(max=9), "cancelled", 1, CallStatus.CANCELLED),
     ],
 )
-def test_who_gets_another_attempt(rule: Retry, kind: str, attempt: int, status: CallStatus) -> None:
+def test_retry_eligibility(rule: Retry, kind: str, attempt: int, status: CallStatus) -> None:
     failure = Failure(type=kind, message="")
     done = settle(route(retry=rule), message(attempt=attempt), outcome(failure=failure), NOW, 0.5)
     assert done.call.status is status
 
 
-def test_a_generator_scatters_and_each_output_knows_its_place() -> None:
+def test_generator_scatters_outputs_with_their_positions() -> None:
     made = outcome(outputs=[CallOutput(b"1"), CallOutput(b"2")], scatter=True)
     done = settle(route(SAVE), message(), made, NOW, 0.5)
     assert [o.message.gathers for o in done.outgoing] == [
@@ -103,7 +103,7 @@ def test_a_generator_scatters_and_each_output_knows_its_place() -> None:
     ]
 
 
-def test_a_generator_that_yields_nothing_tells_the_gathers_so() -> None:
+def test_empty_generator_notifies_the_gathers() -> None:
     done = settle(route(SAVE), message(), outcome(outputs=[], scatter=True), NOW, 0.5)
     (only,) = done.outgoing
     assert (only.message.content_type, only.message.gathers) == (
@@ -130,7 +130,7 @@ def test_a_failure_inside_a_scatter_still_completes_the_gather() -> None:
     assert kinds == {ALARM.queue: "application/json", SAVE.queue: ABSENT}
 
 
-def test_what_a_person_cancelled_leaves_no_dead_letter_and_rings_no_alarm() -> None:
+def test_cancelled_call_creates_no_dead_letter_or_alert() -> None:
     ended = Failure(type="cancelled", message="a person cancelled it")
     done = settle(route(ALARM, retry=Retry(max=9)), message(), outcome(failure=ended), NOW, 0.5)
     assert (done.call.status, done.outgoing) == (CallStatus.CANCELLED, ())
@@ -149,7 +149,7 @@ def test_an_absent_value_is_passed_on_without_running() -> None:
     assert done.call.failure.type == "skipped"
 
 
-def test_what_is_refused_never_ran() -> None:
+def test_rejected_message_is_recorded_as_never_run() -> None:
     done = reject(route(), message(), Failure(type="poison", message="21 times"), NOW)
     assert (done.call.status, done.call.duration) == (CallStatus.FAILED, 0.0)
     assert done.outgoing[0].queue == "shop.parse.rows.dead"
@@ -164,6 +164,8 @@ def test_what_is_refused_never_ran() -> None:
         (Track.NONE, BOOM, False),
     ],
 )
-def test_track_says_what_is_recorded(track: Track, failure: Failure | None, record: bool) -> None:
+def test_track_controls_what_is_recorded(
+    track: Track, failure: Failure | None, record: bool
+) -> None:
     done = settle(route(track=track), message(), outcome(failure=failure), NOW, 0.5)
     assert done.record is record

@@ -20,7 +20,7 @@ from agentd.worker.intake.prefetch import MeanDuration
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.values import JSON
-from tests import crews, first_release
+from tests import executor_harness, first_release
 from tests.flows import NOW, item, plug, route
 from tests.stores import finished
 
@@ -35,7 +35,7 @@ def rows(value, context):
 ROUTE = route()
 
 
-class Stand(crews.Stand):
+class Stand(executor_harness.Stand):
     code = CODE
 
     def run(self, *items: ActiveCall) -> list[Any]:
@@ -124,7 +124,7 @@ def test_a_collected_outcome_is_reported_before_the_worker_ends(stand: Stand) ->
     assert [call.message.id for call, _ in stand.ended] == ["c1"]
 
 
-def test_the_time_of_collecting_counts_as_lingering() -> None:
+def test_collection_time_counts_towards_the_commit_delay() -> None:
     ended, waited = EndedCalls(), []
     ended.add([(item(ROUTE), CallEnd(NOW, NOW, 0.005))], 1.0)
     ended.give(lambda _: waited.append(ended.waited), 1.02)
@@ -143,7 +143,7 @@ def test_only_short_calls_that_nothing_waits_for_are_collected() -> None:
     assert not may_wait(item(route(plug("parse.rows", "store.save"))))
 
 
-def test_an_executor_that_packed_calls_leave_idle_does_not_end_lingering(tmp_path: Path) -> None:
+def test_executor_left_idle_by_packing_does_not_end_the_commit_delay(tmp_path: Path) -> None:
     stand, ended = Stand(tmp_path, executors=2), [Commit(item(ROUTE), finished("c1"))]
     try:
         stand.crew.set_pace(MeanDuration(mean=0.00001, seen=50))

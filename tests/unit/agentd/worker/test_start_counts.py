@@ -71,7 +71,7 @@ def came_back(times: int) -> ActiveCall:
     return item(route(), redelivered=True, deliveries=times)
 
 
-def test_a_doubted_call_starts_after_its_start_is_on_record(
+def test_suspect_call_starts_after_its_start_is_recorded(
     keeper: Committer, store: Store, told: SimpleQueue[list[ActiveCall]]
 ) -> None:
     one = came_back(DOUBTED_AFTER + 1)
@@ -80,7 +80,7 @@ def test_a_doubted_call_starts_after_its_start_is_on_record(
     assert store.events.lost_starts("c1", 9) == 1
 
 
-def test_a_call_that_lost_its_worker_each_time_is_given_up(
+def test_call_that_always_loses_its_worker_is_abandoned(
     keeper: Committer,
     store: Store,
     told: SimpleQueue[list[ActiveCall]],

@@ -29,7 +29,7 @@ VIEW = {
         ({"is_draining": True}, "ImportError: x", "no broker", WorkerStatus.DRAINING),
     ],
 )
-def test_the_worst_news_is_the_status(
+def test_status_is_the_most_severe_condition(
     tmp_path: Path, change: dict[str, object], reason: str, trouble: str, status: WorkerStatus
 ) -> None:
     reporter = StatusReporter(str(tmp_path / "status"))
@@ -40,7 +40,7 @@ def test_the_worst_news_is_the_status(
     assert (said.status, said.reason) == (status, reason or trouble)
 
 
-def test_the_same_is_said_again_only_as_a_sign_of_life(tmp_path: Path) -> None:
+def test_unchanged_status_is_rewritten_only_as_a_heartbeat(tmp_path: Path) -> None:
     file = tmp_path / "status"
     reporter = StatusReporter(str(file))
     for at, expected in [(100.0, 100.0), (100.5, 100.0), (100.0 + REPEAT, 100.0 + REPEAT)]:
@@ -48,7 +48,7 @@ def test_the_same_is_said_again_only_as_a_sign_of_life(tmp_path: Path) -> None:
         assert msgspec.json.decode(file.read_bytes())["at"] == expected
 
 
-def test_news_are_said_at_once(tmp_path: Path) -> None:
+def test_status_changes_are_written_immediately(tmp_path: Path) -> None:
     reporter = StatusReporter(str(tmp_path / "status"))
     reporter.write(WorkerSnapshot(**VIEW))  # type: ignore[arg-type]
     reporter.count(1, failed=1)
@@ -58,7 +58,7 @@ def test_news_are_said_at_once(tmp_path: Path) -> None:
     assert (said.calls, said.failed) == (1, 1)
 
 
-def test_the_agent_hears_of_news_and_not_of_every_call(tmp_path: Path) -> None:
+def test_agent_is_notified_of_changes_but_not_of_every_call(tmp_path: Path) -> None:
     (tmp_path / "agentd-a1").mkdir()
     os.mkfifo(tmp_path / "agentd-a1.bell")
     bell = os.open(tmp_path / "agentd-a1.bell", os.O_RDWR | os.O_NONBLOCK)
@@ -72,12 +72,12 @@ def test_the_agent_hears_of_news_and_not_of_every_call(tmp_path: Path) -> None:
     assert heard == [({}, b"."), ({"busy": 1}, b"."), ({"serving": 2}, b".")]
 
 
-def test_a_folder_that_is_gone_ends_nobody(tmp_path: Path) -> None:
+def test_missing_folder_does_not_stop_the_worker(tmp_path: Path) -> None:
     StatusReporter(str(tmp_path / "gone" / "status")).write(WorkerSnapshot(**VIEW))  # type: ignore[arg-type]
     assert not (tmp_path / "gone").exists()
 
 
-def test_a_file_that_is_no_status_is_nothing(tmp_path: Path) -> None:
+def test_invalid_status_file_is_ignored(tmp_path: Path) -> None:
     (tmp_path / "status").write_text("{")
     assert read_status(str(tmp_path / "status")) is None
     assert read_status(str(tmp_path / "other")) is None

@@ -6,7 +6,7 @@ from flowctl.model.networks.flow import Source, SourceKind
 from tests.flows import item, route
 
 
-def test_a_program_that_takes_too_long_is_reminded_to_flush() -> None:
+def test_program_timeout_suggests_flushing() -> None:
     command = Source(kind=SourceKind.COMMAND, command=("sed", "s/a/b/"))
     failure = timed_out(item(route(source=command)), 2.5, SystemClock()).failure
     assert failure is not None

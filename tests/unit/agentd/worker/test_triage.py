@@ -39,7 +39,7 @@ def intake(*, has_accounts: bool = False) -> Triage:
     return made
 
 
-def test_it_consumes_the_queues_of_its_sockets_and_inbound_plugs() -> None:
+def test_worker_consumes_the_queues_of_its_sockets_and_inbound_plugs() -> None:
     assert intake().queues() == {"shop.parse.rows", INBOUND.queue, FILL.queue}
 
 
@@ -55,7 +55,7 @@ def test_the_same_call_twice_in_one_batch_runs_once() -> None:
     assert found.duplicates == [(1, 2)]
 
 
-def test_with_accounts_a_reply_is_no_call() -> None:
+def test_with_accounts_a_reply_is_not_run_as_a_call() -> None:
     """Else a sender could name the queue of a socket that it may not call as the address for replies."""
     asked = delivery(3, reply_to="shop.parse.rows")
     answer = Answer(
@@ -95,13 +95,13 @@ def test_a_retry_that_comes_before_its_call_is_released_is_run() -> None:
     assert held.tags == [(1, 1)]
 
 
-def test_what_is_no_message_is_refused_under_the_same_id_each_time() -> None:
+def test_malformed_message_is_rejected_with_a_stable_id() -> None:
     broken = Broken(tag=(1, 1), queue="shop.parse.rows", body=b"\xff", reason="not UTF-8")
     ids = {intake().sort([broken], {}).unreadable[0][0].message.id for _ in range(2)}
     assert len(ids) == 1
 
 
-def test_what_comes_from_a_queue_that_was_just_unbound_goes_back() -> None:
+def test_message_from_a_just_unbound_queue_is_requeued() -> None:
     broken = Broken(tag=(1, 1), queue="shop.gone.rows", body=b"\xff", reason="no JSON")
     found = intake().sort([broken, delivery(2, queue="shop.gone.rows")], {})
     assert not found.calls

@@ -14,7 +14,7 @@ from flowctl.errors import Misconfigured, Refused
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.secret import Secret, SecretReference
 from flowctl.services.access import secret_keys
-from tests.playbook import assigned
+from tests.agent_transcript import assigned
 
 PRIVATE = encryption.new_private_key()
 ENV = {"LEVEL": "debug", "API_KEY": SecretReference("api-key")}

@@ -8,7 +8,7 @@ from flowctl.process import wakeup
 from tests.inbox import PATIENCE
 
 
-def test_the_core_wakes_for_its_threads_and_for_the_agent(tmp_path: Path) -> None:
+def test_main_loop_wakes_for_its_threads_and_for_the_agent(tmp_path: Path) -> None:
     rung: list[str] = []
     with selectors.DefaultSelector() as selector:
         heard = Wakeup(selector, str(tmp_path / "w.bell"), lambda: rung.append("agent"))
@@ -32,7 +32,7 @@ def _wake(heard: Wakeup, selector: selectors.BaseSelector, tmp_path: Path, rung:
     assert selector.select(0) == []
 
 
-def test_without_a_place_for_a_bell_nobody_is_relied_on(tmp_path: Path) -> None:
+def test_worker_does_not_rely_on_wakeups_without_a_pipe_folder(tmp_path: Path) -> None:
     for place in ("", str(tmp_path / "gone" / "w.bell")):
         with selectors.DefaultSelector() as selector:
             alone = Wakeup(selector, place, print)

@@ -50,7 +50,7 @@ def test_a_gate_sends_one_way_or_the_other(routes: list[str], way: Any) -> None:
     assert sent(node(ProcessorType.GATE, PASSED, REJECTED), routes=routes) == [way.name]
 
 
-def test_what_a_task_returns_is_never_rejected() -> None:
+def test_task_return_value_is_never_rejected() -> None:
     assert sent(node(ProcessorType.TASK, PASSED, REJECTED)) == [PASSED.name]
 
 
@@ -77,7 +77,7 @@ def test_arguments_are_checked_before_the_function(body: bytes, path: str) -> No
     assert json.loads(msgspec.json.encode(answer.failure.details))[0]["path"] == path
 
 
-def test_what_fits_passes_a_schema_as_it_is() -> None:
+def test_valid_value_passes_a_schema_unchanged() -> None:
     through = node(ProcessorType.SCHEMA, schemas={"": '{"type": "object"}'})
     answer = desk(through).answer(item(through, body=b'{ "b":1e2,"a":[] }'), [])
     assert answer is not None
@@ -100,7 +100,7 @@ def test_a_row_with_more_cells_than_the_header_fails_the_call() -> None:
     assert answer.failure.message.startswith("csv:2: the row has 3 cells")
 
 
-def test_data_of_a_module_is_emitted_by_a_function_that_reads_it_anew() -> None:
+def test_module_data_is_emitted_by_a_function_that_rereads_it() -> None:
     spec = processor("parse", type=ProcessorType.DATA).spec
     sockets: list[Socket] = [socket("parse.a-b", task="X"), socket("parse.w", inline=Inline(
         kind=InlineKind.URL, text="https://example.org/'\""))]  # fmt: skip
@@ -128,7 +128,7 @@ def slot(argument: str, body: bytes, content_type: str = "application/json") -> 
     )
 
 
-def test_values_of_several_types_meet_in_parts() -> None:
+def test_values_of_several_types_are_joined_as_parts() -> None:
     through = replaced(route(inbound=plug("a.x", "parse.rows", argument="a")))
     call = item(through)
     complete(call, [slot("a", b"1"), slot("b", b"\xff\x00", "application/octet-stream")])

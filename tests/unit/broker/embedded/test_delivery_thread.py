@@ -11,7 +11,7 @@ from flowctl.clock import SystemClock
 from flowctl.errors import BrokerUnavailable
 
 
-def test_what_is_due_and_was_refused_waits_for_the_next_tick(tmp_path: Path) -> None:
+def test_rejected_due_work_waits_for_the_next_tick(tmp_path: Path) -> None:
     asked: list[Future[None]] = []
 
     def submit(*_work: object) -> Future[None]:

@@ -54,7 +54,7 @@ def _claim(tx: Transaction) -> None:
     rows.next_due_time(tx.execute("SELECT 1").connection)
 
 
-def test_a_claim_costs_the_same_however_many_wait(tmp_path: Path) -> None:
+def test_claim_cost_is_independent_of_queue_depth(tmp_path: Path) -> None:
     connection = open_file(tmp_path / "broker.db")
     _in_transaction(connection, lambda tx: acts.declare(tx, [QueueSpec(name="q")]))
     _in_transaction(connection, lambda tx: sessions.enter(tx, SESSION, "me"))

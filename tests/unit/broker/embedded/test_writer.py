@@ -41,14 +41,12 @@ def writer(tmp_path: Path, disk: Disk) -> Iterator[Writer]:
     made.close()
 
 
-def test_who_asked_for_it_hears_only_when_it_is_on_the_disk(writer: Writer, disk: Disk) -> None:
+def test_durable_write_returns_only_after_sync(writer: Writer, disk: Disk) -> None:
     assert writer.submit(lambda tx: tx.now > 0).result(PATIENCE)
     assert disk.count == 1
 
 
-def test_what_nobody_waits_for_is_on_the_disk_soon_without_more_work(
-    writer: Writer, disk: Disk
-) -> None:
+def test_unawaited_write_is_synced_soon_without_further_work(writer: Writer, disk: Disk) -> None:
     writer.submit(lambda _tx: None, sync=False).result(PATIENCE)
     assert disk.synced.acquire(timeout=PATIENCE)
     assert disk.count == 1
@@ -88,7 +86,7 @@ class Ahead(SystemClock):
         return super().monotonic() + self.seconds
 
 
-def test_what_nobody_waits_for_any_more_is_not_done(tmp_path: Path, disk: Disk) -> None:
+def test_abandoned_write_is_skipped(tmp_path: Path, disk: Disk) -> None:
     clock, done = Ahead(), list[str]()
     began, go_on = threading.Event(), threading.Event()
     writer = Writer(tmp_path / "late.db", clock, "test")

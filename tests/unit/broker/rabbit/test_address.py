@@ -37,7 +37,7 @@ def test_a_url_over_tls_checks_the_name_of_the_host() -> None:
 @pytest.mark.parametrize(
     "url", [f"amqp://me:{SECRET}@host:port/", f"amqp://me:{SECRET}@host/?heartbeat=x"]
 )
-def test_an_unusable_url_is_told_without_its_password(url: str) -> None:
+def test_invalid_url_is_reported_without_its_password(url: str) -> None:
     with pytest.raises(Misconfigured) as caught:
         parameters_of(url, "n")
     assert SECRET not in str(caught.value)
@@ -52,7 +52,7 @@ def test_an_unusable_url_is_told_without_its_password(url: str) -> None:
         "ssl_cert_reqs=none&ssl_server_hostname=mq.example",
     ],
 )
-def test_tls_is_set_up_as_rabbitmq_and_celery_name_it(query: str) -> None:
+def test_tls_options_follow_rabbitmq_and_celery_names(query: str) -> None:
     parameters = parameters_of(f"amqps://me:x@h/v?{query}&heartbeat=60", "n")
     assert parameters.ssl_options is not None
     assert parameters.ssl_options.server_hostname == "mq.example"
@@ -90,7 +90,7 @@ def test_the_http_api_is_verified_like_the_broker(
     assert len(server.requests) == 3
 
 
-def test_certificates_that_are_not_there_are_named() -> None:
+def test_missing_certificates_are_reported() -> None:
     with pytest.raises(
         Misconfigured, match="certificates cannot be loaded: No such file"
     ) as caught:

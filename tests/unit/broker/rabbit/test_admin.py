@@ -21,13 +21,13 @@ def counts(ready: int, consumers: int = 0) -> tuple[Any, ...]:
     return (Method(1, Queue.DeclareOk("q", ready, consumers)),)
 
 
-def test_each_consumer_is_given_back_by_its_own_word() -> None:
+def test_requeue_batches_are_split_by_consumer() -> None:
     line = [raw(1, "a"), raw(2, "a"), raw(5, "b"), raw(6, "c"), raw(9, "c")]
     assert [[each.number for each in run] for run in runs_of(line)] == [[1, 2], [5], [6, 9]]
     assert runs_of([]) == []
 
 
-def test_no_word_gives_back_more_than_come_back_in_order() -> None:
+def test_requeue_batches_are_limited_in_size() -> None:
     runs = runs_of([raw(number, "a") for number in range(2 * MAX_RUN + 1)])
     assert [len(run) for run in runs] == [MAX_RUN, MAX_RUN, 1]
     assert [run[0].number for run in runs] == [0, MAX_RUN, 2 * MAX_RUN]
@@ -47,7 +47,7 @@ def test_a_missing_queue_is_left_out_of_the_depths() -> None:
     assert end.value.value == {"here": Depth(ready=3, consumers=2)}
 
 
-def test_a_refused_question_is_told_in_the_words_of_the_broker() -> None:
+def test_rejected_request_is_reported_with_the_broker_message() -> None:
     script = admin.depths(["q"])
     next(script)
     words = "ACCESS_REFUSED - access to queue 'q' in vhost '/' refused for user 'web'"
@@ -55,7 +55,7 @@ def test_a_refused_question_is_told_in_the_words_of_the_broker() -> None:
         script.throw(ChannelClosedByBroker(403, words))
 
 
-def test_looking_into_what_is_not_there_is_not_found() -> None:
+def test_peeking_a_missing_queue_raises_not_found() -> None:
     script = admin.peek("gone", 5, 0)
     next(script)
     with pytest.raises(NotFound, match="gone"):

@@ -23,7 +23,7 @@ def test_a_full_queue_refuses_and_never_drops() -> None:
     assert given["x-overflow"] == "reject-publish"
 
 
-def test_what_expires_moves_to_the_dead_letters_at_least_once() -> None:
+def test_expired_messages_are_dead_lettered_at_least_once() -> None:
     given = arguments.queue_arguments(QueueSpec(name="q", ttl=1.5, dead_letter="q.dead"))
     assert given["x-message-ttl"] == 1500
     assert given["x-dead-letter-exchange"] == ""
@@ -33,13 +33,13 @@ def test_what_expires_moves_to_the_dead_letters_at_least_once() -> None:
 
 
 @given(st.floats(min_value=0, max_value=4_000_000))
-def test_a_level_waits_long_enough_and_not_much_longer(seconds: float) -> None:
+def test_delay_level_waits_long_enough_and_not_much_longer(seconds: float) -> None:
     level = arguments.delay_level(seconds)
     assert level >= seconds * 1000
     assert level <= max(112, (seconds * 1000 + 1) * 1.25)
 
 
-def test_levels_are_few() -> None:
+def test_delay_levels_are_few() -> None:
     levels = {arguments.delay_level(tenth / 10) for tenth in range(1, 36_000)}
     assert len(levels) < 70
 
@@ -52,7 +52,7 @@ def test_pauses_grow_and_stay_short_in_the_first_minute() -> None:
     assert arguments.reconnect_ceiling(20, outage=61) == 10.0
 
 
-def test_a_mismatch_says_what_differs_and_the_way_out() -> None:
+def test_mismatch_reports_the_difference_and_the_remedy() -> None:
     error = arguments.mismatch(
         "q",
         "PRECONDITION_FAILED - inequivalent arg 'x-queue-type' for queue 'q' in vhost '/': "
@@ -62,7 +62,7 @@ def test_a_mismatch_says_what_differs_and_the_way_out() -> None:
     assert "flowctl queue move q" in error.remedy
 
 
-def test_a_mismatch_in_unknown_words_is_told_as_it_is() -> None:
+def test_unrecognised_mismatch_is_reported_verbatim() -> None:
     assert "something new" in arguments.mismatch("q", "something new").message
 
 
@@ -87,13 +87,13 @@ def test_only_a_queue_expires_a_message(headers: dict[str, object], expected: ob
     assert arguments.death_of(headers) == expected
 
 
-def test_a_refused_password_says_where_to_look() -> None:
+def test_rejected_password_error_includes_a_hint() -> None:
     error = arguments.ConnectionLoss("refused", denied=True).error("amqp://me:***@h/")
     assert error.message == "amqp://me:***@h/: refused"
     assert "password" in error.remedy
     assert isinstance(error, BrokerDenied)
 
 
-def test_a_missing_virtual_host_is_no_refusal_of_the_user() -> None:
+def test_missing_virtual_host_is_not_an_authentication_error() -> None:
     error = arguments.ConnectionLoss("gone", denied=True, missing=True).error("amqp://me:***@h/")
     assert isinstance(error, BrokerMissing)

@@ -38,7 +38,9 @@ CLOSED = "ConnectionClosedByBroker:"
         (exceptions.AMQPConnectionError(), "AMQPConnectionError", False),
     ],
 )
-def test_losses_are_told_in_our_words(error: Exception, words: str, denied: bool) -> None:
+def test_connection_losses_get_readable_messages(
+    error: Exception, words: str, denied: bool
+) -> None:
     loss = read_loss(error)
     assert words in loss.reason
     assert loss.denied is denied

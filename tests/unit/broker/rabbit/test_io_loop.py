@@ -40,7 +40,7 @@ def idle(loop: IOLoop) -> None:
         Event().wait(0.001)
 
 
-def test_a_caller_acts_itself_while_the_loop_waits(loop: IOLoop) -> None:
+def test_caller_runs_its_action_directly_while_the_loop_waits(loop: IOLoop) -> None:
     idle(loop)
     actors = []
     loop.call(lambda: actors.append((get_ident(), loop.is_mine)))
@@ -48,7 +48,7 @@ def test_a_caller_acts_itself_while_the_loop_waits(loop: IOLoop) -> None:
     assert not loop.is_mine
 
 
-def test_one_thread_acts_at_a_time_and_calls_keep_their_order(loop: IOLoop) -> None:
+def test_one_thread_runs_at_a_time_and_calls_keep_their_order(loop: IOLoop) -> None:
     entered, leave, done, acts = Event(), Event(), Event(), []
 
     def hold() -> None:
@@ -66,7 +66,7 @@ def test_one_thread_acts_at_a_time_and_calls_keep_their_order(loop: IOLoop) -> N
     assert acts == ["first", "second"]
 
 
-def test_what_an_act_calls_follows_it(loop: IOLoop) -> None:
+def test_calls_made_by_an_action_run_after_it(loop: IOLoop) -> None:
     idle(loop)
     acts, done = [], Event()
 
@@ -131,7 +131,7 @@ def test_the_end_of_a_connection_is_an_event_for_its_reader(loop: IOLoop) -> Non
         assert ended.wait(PATIENCE)
 
 
-def test_an_interrupted_act_ends_the_loop_and_leaves_the_turn_free() -> None:
+def test_interrupted_action_ends_the_loop_and_releases_the_turn() -> None:
     loop, raised = IOLoop(), []
 
     def run() -> None:

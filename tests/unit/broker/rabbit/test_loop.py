@@ -21,12 +21,12 @@ def loop() -> Iterator[Loop]:
     loop.close()
 
 
-def test_acts_run_in_the_loop_and_answers_come_back(loop: Loop) -> None:
+def test_actions_run_in_the_loop_and_return_results(loop: Loop) -> None:
     assert not loop.inside
     assert loop.ask(lambda: loop.inside, PATIENCE)
 
 
-def test_what_an_act_raises_comes_back(loop: Loop) -> None:
+def test_action_exceptions_propagate_to_the_caller(loop: Loop) -> None:
     def fail() -> None:
         raise ValueError("mine")
 
@@ -34,7 +34,7 @@ def test_what_an_act_raises_comes_back(loop: Loop) -> None:
         loop.ask(fail, PATIENCE)
 
 
-def test_a_callback_that_raises_does_not_make_the_loop_deaf(loop: Loop) -> None:
+def test_raising_callback_does_not_stop_the_loop(loop: Loop) -> None:
     told: list[str] = []
     heard = Event()
 
@@ -49,7 +49,7 @@ def test_a_callback_that_raises_does_not_make_the_loop_deaf(loop: Loop) -> None:
     assert loop.ask(lambda: 7, PATIENCE) == 7
 
 
-def test_timers_fire_unless_they_are_forgotten(loop: Loop) -> None:
+def test_timers_fire_unless_cancelled(loop: Loop) -> None:
     fired, wrong = Event(), Event()
     loop.call(lambda: loop.forget(loop.later(0.0, wrong.set)))
     loop.call(lambda: loop.later(0.01, fired.set))
@@ -57,7 +57,7 @@ def test_timers_fire_unless_they_are_forgotten(loop: Loop) -> None:
     assert not wrong.is_set()
 
 
-def test_no_answer_in_time_is_unavailable() -> None:
+def test_timeout_raises_unavailable() -> None:
     with pytest.raises(BrokerUnavailable, match="within 0"):
         wait_for(Future(), 0)
 

@@ -37,7 +37,7 @@ def permitted(role: Role, **options: Any) -> dict[str, set[str]]:
 
 
 @pytest.mark.parametrize("role", [Role.OPERATOR, Role.DEVELOPER, Role.ADMIN])
-def test_people_only_publish_to_their_networks(role: Role) -> None:
+def test_users_only_publish_to_their_networks(role: Role) -> None:
     own = {OWN, TRASH, "flowctl.network.shop", "flowctl.probe"}
     found = permitted(role, networks=("shop",))
     assert found == {"configure": set(), "write": own, "read": set()}

@@ -36,7 +36,7 @@ def test_nothing_flows_through_a_closed_window() -> None:
 
 
 @given(st.lists(st.integers(1, 300), max_size=10), st.integers(0, 600))
-def test_what_stays_is_no_more_than_allowed(sizes: list[int], most: int) -> None:
+def test_prefetched_messages_stay_within_the_limit(sizes: list[int], most: int) -> None:
     parts = {f"t{number}": size for number, size in enumerate(sizes)}
     ending = adjust(parts, most)
     assert sum(size for tag, size in parts.items() if tag not in ending) <= most
@@ -88,7 +88,7 @@ STEPS = st.lists(st.tuples(st.integers(0, 100), st.integers(0, 100), st.booleans
 
 
 @given(STEPS)
-def test_no_more_is_under_way_than_the_widest_window(
+def test_in_flight_messages_never_exceed_the_widest_window(
     steps: list[tuple[int, int, bool]],
 ) -> None:
     flows, flow, queue = SubscriptionConsumers("w"), QueueConsumers("q"), Queue()

@@ -24,7 +24,7 @@ def test_messages_go_out_durable_and_with_their_ids() -> None:
     assert sent.headers["x-fc-plug"] == "a-b"
 
 
-def test_what_cannot_be_written_is_told_and_the_rest_goes() -> None:
+def test_unencodable_message_is_reported_and_the_rest_is_sent() -> None:
     huge, odd = message(b"x" * (MAX_SENT + 1)), message(plug="\ud800")
     far, good = message(), message()
     items, reasons = encode_messages(
@@ -64,7 +64,7 @@ def test_a_batch_ends_with_its_last_message() -> None:
     assert batch.future.result(0) is None
 
 
-def test_a_batch_tells_all_reasons() -> None:
+def test_batch_reports_all_reasons() -> None:
     batch = Batch(3)
     batch.settle("a", "full")
     batch.settle("b")
@@ -83,7 +83,7 @@ def test_a_batch_that_ended_stays_ended() -> None:
         batch.future.result(0)
 
 
-def test_what_was_given_up_while_the_broker_is_away_does_not_pile_up() -> None:
+def test_abandoned_publishes_do_not_accumulate_during_an_outage() -> None:
     broker = RabbitBroker(f"amqp://127.0.0.1:{free_port()}/")
     try:
         for _ in range(3):

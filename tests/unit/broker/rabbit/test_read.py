@@ -20,7 +20,7 @@ def sent(one: Message) -> dict[str, Any]:
     return item.properties
 
 
-def test_what_was_sent_is_what_is_read() -> None:
+def test_messages_round_trip() -> None:
     one = message(attempt=2, hops=1, extra={"mine": "x"})
     found = delivered(sent(one))
     assert isinstance(found, Delivery)
@@ -34,7 +34,7 @@ def test_deliveries_are_counted_as_the_broker_counts_them() -> None:
     assert found.deliveries == 4
 
 
-def test_what_is_none_of_ours_stays_raw() -> None:
+def test_foreign_message_stays_raw() -> None:
     found = delivered({"headers": {"x-fc-hops": "many"}}, b"{")
     assert isinstance(found, Broken)
     assert (found.body, found.tag) == (b"{", (3, 7))

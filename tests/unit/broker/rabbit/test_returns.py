@@ -23,7 +23,7 @@ def test_a_count_on_the_first_delivery_is_that_of_another_queue() -> None:
     assert delivered({"x-delivery-count": "many"}, redelivered=True).deliveries == 0
 
 
-def test_the_broker_s_own_headers_stay_behind() -> None:
+def test_headers_set_by_the_broker_are_stripped() -> None:
     death: dict[Any, Any] = {
         "x-delivery-count": 21, "x-acquired-count": 22, "x-death": [{"count": 1}],
         "x-first-death-queue": "q", "x-first-death-reason": "delivery_limit",
@@ -35,12 +35,12 @@ def test_the_broker_s_own_headers_stay_behind() -> None:
     assert vars(forwarded(found)) == vars(kept)
 
 
-def test_what_expired_still_says_where() -> None:
+def test_expired_message_keeps_its_original_queue() -> None:
     death = {"x-first-death-queue": "old", "x-first-death-reason": "expired"}
     moved = readable_message(vars(forwarded({"headers": death})), b"")
     assert (moved.reason, moved.origin) == ("expired", "old")
 
 
-def test_a_death_that_somebody_else_made_up_does_no_harm() -> None:
+def test_forged_death_header_is_harmless() -> None:
     made_up = {"x-first-death-queue": 5, "x-first-death-reason": "expired"}
     assert delivered(made_up, redelivered=False).message.reason == ""

@@ -58,7 +58,7 @@ def test_an_existing_queue_is_used_at_once() -> None:
     assert asked(ensure("q", None), iter([PRESENT])) == (["exists q?"], True)
 
 
-def test_a_refused_question_leaves_the_decision_to_the_consumer() -> None:
+def test_rejected_check_leaves_the_decision_to_the_consumer() -> None:
     assert asked(ensure("q", None), iter([REFUSED]))[1] is True
 
 
@@ -68,7 +68,7 @@ def test_a_user_who_may_not_declare_a_queue_waits_for_the_scheduler() -> None:
     assert steps == ["exists q?", "declare q", "exists q?", "pause 0.1", "exists q?"]
 
 
-def test_a_queue_that_nobody_declares_is_refused() -> None:
+def test_undeclared_queue_is_rejected() -> None:
     answers = iter([MISSING, REFUSED, *[MISSING] * topology.APPEARANCE_CHECKS])
     with pytest.raises(BrokerDenied):
         asked(declare([QueueSpec(name="q")], by_network=True), answers)

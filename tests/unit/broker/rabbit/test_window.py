@@ -13,7 +13,7 @@ def sent(count: int, *, limit: int = 100, size: int = 1) -> UnconfirmedPublishes
     return window
 
 
-def test_confirms_settle_one_or_all_up_to_it() -> None:
+def test_confirms_cover_one_or_all_up_to_a_tag() -> None:
     window = sent(5)
     assert window.settled(2, multiple=False) == ["m2"]
     assert window.settled(4, multiple=True) == ["m1", "m3", "m4"]
@@ -32,7 +32,7 @@ def test_a_message_larger_than_the_window_goes_alone() -> None:
     assert not sent(1).room(10_000)
 
 
-def test_what_was_lost_comes_in_order_and_numbers_begin_again() -> None:
+def test_lost_messages_are_returned_in_order_and_numbering_restarts() -> None:
     window = sent(3)
     window.settled(2, multiple=False)
     assert window.lost() == ["m1", "m3"]
@@ -47,7 +47,7 @@ def arrived(window: int, count: int) -> UnsettledDeliveries[int]:
     return intake
 
 
-def test_no_more_than_the_window_is_handed_on() -> None:
+def test_deliveries_do_not_exceed_the_window() -> None:
     intake = arrived(2, 4)
     assert intake.due() == [1, 2]
     assert intake.due() == []
@@ -62,13 +62,13 @@ def test_acks_collapse_where_they_are_contiguous() -> None:
     assert intake.settle([3, 5]) == (5, [])
 
 
-def test_settling_twice_or_what_never_came_is_left_out() -> None:
+def test_duplicate_and_unknown_acks_are_ignored() -> None:
     intake = arrived(10, 2)
     assert intake.settle([1, 7]) == (1, [])
     assert intake.settle([1]) == (0, [])
 
 
-def test_a_window_of_nothing_holds_what_comes() -> None:
+def test_zero_window_holds_incoming_deliveries() -> None:
     intake = arrived(0, 2)
     assert intake.due() == []
     assert intake.take_back(lambda consumer: False) == []
@@ -76,7 +76,7 @@ def test_a_window_of_nothing_holds_what_comes() -> None:
     assert intake.take_back(lambda consumer: True) == []
 
 
-def test_held_deliveries_of_one_queue_are_given_back_alone() -> None:
+def test_held_deliveries_of_one_queue_are_requeued_separately() -> None:
     intake: UnsettledDeliveries[int] = UnsettledDeliveries(1)
     intake.arrived(1, "a", "c", 1)
     intake.arrived(2, "b", "d", 2)
@@ -88,7 +88,7 @@ def test_held_deliveries_of_one_queue_are_given_back_alone() -> None:
 
 
 @given(st.lists(st.sets(st.integers(1, 40)), max_size=20))
-def test_every_delivery_is_settled_exactly_once(groups: list[set[int]]) -> None:
+def test_every_delivery_is_acked_or_requeued_exactly_once(groups: list[set[int]]) -> None:
     intake = arrived(40, 40)
     intake.due()
     open_numbers = set(range(1, 41))

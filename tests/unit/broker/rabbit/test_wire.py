@@ -68,7 +68,7 @@ def test_contents_and_other_frames_keep_their_order() -> None:
 
 
 @pytest.mark.parametrize("size", [1, 7, 8, 30])
-def test_it_does_not_matter_in_which_pieces_they_come(size: int) -> None:
+def test_parsing_is_independent_of_chunk_boundaries(size: int) -> None:
     wire, got = stream()
     data = OK + deliver() + BEAT + deliver(b"2" * 50, most=9) + OK
     for at in range(0, len(data), size):
@@ -121,7 +121,7 @@ def test_headers_that_cannot_be_read_make_a_malformed_message(headers: bytes) ->
 @pytest.mark.parametrize(
     "headers", [b"\x01hT" + b"\xff" * 8, b"\x01hd\x7f\xf8" + b"\0" * 6, nested(9), b"\x01\xffV"]
 )
-def test_odd_headers_of_others_do_no_harm(headers: bytes) -> None:
+def test_unusual_foreign_headers_are_harmless(headers: bytes) -> None:
     wire, got = stream()
     wire.data_received(deliver(headers=headers))
     assert from_properties(got[0].properties, b"1").body == b"1"
@@ -136,7 +136,7 @@ def test_a_reader_that_fails_gets_nothing_twice() -> None:
     assert got == ["read", OK + BEAT]
 
 
-def test_pika_hears_why_a_connection_was_cut_off() -> None:
+def test_pika_receives_the_reason_for_a_disconnect() -> None:
     wire, got = stream()
 
     class Transport:

@@ -3,13 +3,13 @@
 import pytest
 from textual import events
 
-from tests import shopfloor
+from tests import sample_cluster
 from tests.screen import Home, Screen
 
 
 @pytest.fixture
 def busy(home: Home) -> Home:
-    shopfloor.fill(home.control)
+    sample_cluster.fill(home.control)
     return home
 
 
@@ -31,7 +31,7 @@ async def at_processors(screen: Screen) -> None:
 
 
 @pytest.mark.parametrize("size", [(160, 40), (80, 24)])
-def test_it_follows_the_cursor_and_turns_from_details_to_logs_to_charts(
+def test_side_panel_follows_the_cursor_and_cycles_details_logs_and_charts(
     busy: Home, size: tuple[int, int]
 ) -> None:
     async def play(screen: Screen) -> None:
@@ -54,7 +54,7 @@ def test_it_follows_the_cursor_and_turns_from_details_to_logs_to_charts(
     busy.play(play, size=size)
 
 
-def test_it_is_scrolled_and_opened(busy: Home) -> None:
+def test_side_panel_scrolls_and_opens(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
         await screen.press(".")
@@ -77,7 +77,7 @@ def test_it_is_scrolled_and_opened(busy: Home) -> None:
     busy.play(play, size=(80, 24))
 
 
-def test_calls_and_messages_have_their_own_pages_there(busy: Home) -> None:
+def test_calls_and_messages_have_their_own_side_panel_pages(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("|", "9")
         await until_beside(screen, "call ")
@@ -90,7 +90,7 @@ def test_calls_and_messages_have_their_own_pages_there(busy: Home) -> None:
     busy.play(play, size=(160, 40))
 
 
-def test_keys_typed_while_the_cockpit_closes_are_not_its_own(home: Home) -> None:
+def test_keys_typed_while_the_cockpit_closes_are_ignored(home: Home) -> None:
     async def play(screen: Screen) -> None:
         main_screen = screen.main_screen
         screen.app.exit()

@@ -8,7 +8,7 @@ from flowctl.broker.rabbit.amqp.codec import Confirm, encode_settled
 from flowctl.broker.rabbit.amqp.wire import Stream
 
 
-def test_settling_frames_are_those_of_pika() -> None:
+def test_ack_and_nack_frames_match_pika() -> None:
     far = 2**40
     acks = [spec.Basic.Ack(far, multiple=True), spec.Basic.Ack(far + 2), spec.Basic.Ack(far + 5)]
     frames = b"".join(frame.Method(7, ack).marshal() for ack in acks)

@@ -33,7 +33,7 @@ def test_importing_the_package_loads_nothing() -> None:
     assert set(others) <= set(sys.stdlib_module_names), others
 
 
-def test_everything_that_is_promised_is_there() -> None:
+def test_all_public_names_are_exported() -> None:
     assert flowctl.Flow is Flow
     assert flowctl.CallFailed is CallFailed
     for name in flowctl.__all__:

@@ -32,7 +32,7 @@ def locked(tmp_path: Path) -> Iterator[Path]:
     other.close()
 
 
-def test_a_reader_sees_what_waits_and_a_sender_is_told(locked: Path) -> None:
+def test_locked_file_can_be_read_but_blocks_senders(locked: Path) -> None:
     broker = EmbeddedBroker(locked, patience=0.1)
     try:
         assert broker.depth(["q"])["q"].ready == 1

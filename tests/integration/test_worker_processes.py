@@ -31,10 +31,10 @@ from agentd.supervisor.worker_processes import MAX_LOG_SIZE, UNKNOWN_VERSION, Wo
 from agentd.supervisor.worker_registry import RegistryEntry, WorkerRegistry
 from flowctl.config.settings import Settings, load
 from flowctl.process import wakeup
+from tests.agent_transcript import assigned
 from tests.inbox import PATIENCE, until
-from tests.playbook import assigned
 
-STAND_IN = str(Path(__file__).parents[1] / "stand_in.py")
+STAND_IN = str(Path(__file__).parents[1] / "fake_worker.py")
 KEY = Key("shop", "parse.deploy1")
 NAME = "h1.shop.parse.worker.1"
 pytestmark = pytest.mark.process
@@ -97,7 +97,7 @@ def _await_end(worker_processes: WorkerProcesses) -> None:
     assert select.select([worker_processes.pidfd(KEY)], [], [], PATIENCE)[0]
 
 
-def test_a_worker_lives_from_start_to_end(
+def test_worker_lifecycle_from_start_to_exit(
     new: Callable[..., WorkerProcesses], settings: Settings
 ) -> None:
     worker_processes = new()
@@ -113,7 +113,7 @@ def test_a_worker_lives_from_start_to_end(
     worker_processes.drain(KEY)
 
 
-def test_how_it_crashed_is_told_with_its_last_words(new: Callable[..., WorkerProcesses]) -> None:
+def test_crash_is_reported_with_the_last_output(new: Callable[..., WorkerProcesses]) -> None:
     worker_processes = new("crash")
     _start(worker_processes)
     _await_end(worker_processes)
@@ -122,7 +122,7 @@ def test_how_it_crashed_is_told_with_its_last_words(new: Callable[..., WorkerPro
     assert exited.tail.endswith("boom")
 
 
-def test_the_next_life_finds_it_again(new: Callable[..., WorkerProcesses]) -> None:
+def test_restarted_agent_adopts_the_worker(new: Callable[..., WorkerProcesses]) -> None:
     pid = _serves(new())
     worker_processes = new()
     (found,) = worker_processes.recover()
@@ -138,7 +138,7 @@ def test_the_next_life_finds_it_again(new: Callable[..., WorkerProcesses]) -> No
     _await_end(worker_processes)
 
 
-def test_killed_between_spawn_and_record_it_is_found_by_its_token(
+def test_worker_spawned_but_not_recorded_is_found_by_its_token(
     new: Callable[..., WorkerProcesses],
 ) -> None:
     worker_processes = new()
@@ -164,7 +164,9 @@ def test_a_worker_whose_record_is_lost_is_found_and_of_unknown_version(
     assert (found.pid, found.version, found.environment) == (pid, UNKNOWN_VERSION, None)
 
 
-def test_a_worker_that_ended_meanwhile_has_perished(new: Callable[..., WorkerProcesses]) -> None:
+def test_worker_that_exited_meanwhile_is_reported_as_dead(
+    new: Callable[..., WorkerProcesses],
+) -> None:
     worker_processes = new()
     pid = _start(worker_processes)
     os.kill(pid, signal.SIGKILL)
@@ -175,7 +177,9 @@ def test_a_worker_that_ended_meanwhile_has_perished(new: Callable[..., WorkerPro
 
 
 @pytest.mark.parametrize("foreign", ["pid", "boot", "token"])
-def test_a_stranger_is_never_touched(new: Callable[..., WorkerProcesses], foreign: str) -> None:
+def test_unrelated_process_is_never_touched(
+    new: Callable[..., WorkerProcesses], foreign: str
+) -> None:
     """Journal entries that name a living process which is not our worker."""
     worker_processes = new()
     with subprocess.Popen(
@@ -213,7 +217,7 @@ def test_a_start_that_fails_leaves_nothing(new: Callable[..., WorkerProcesses]) 
     assert list(worker_processes.folder.iterdir()) == []
 
 
-def test_secrets_stay_in_files_and_environments_of_our_own(
+def test_secrets_stay_in_private_files_and_environments(
     new: Callable[..., WorkerProcesses],
 ) -> None:
     worker_processes = new()
@@ -229,7 +233,7 @@ def test_secrets_stay_in_files_and_environments_of_our_own(
     assert worker_processes.folder.stat().st_mode & 0o077 == 0
 
 
-def test_a_log_that_grew_is_cut_and_the_worker_goes_on_writing(
+def test_large_log_is_truncated_and_the_worker_keeps_writing(
     new: Callable[..., WorkerProcesses], settings: Settings
 ) -> None:
     worker_processes = new()
@@ -260,7 +264,7 @@ def test_thirty_workers_leave_no_descriptor_and_no_zombie(
     assert processes.count_descriptors() <= before
 
 
-def test_workers_are_rung_where_they_hung_a_bell(new: Callable[..., WorkerProcesses]) -> None:
+def test_workers_are_woken_through_their_wakeup_pipes(new: Callable[..., WorkerProcesses]) -> None:
     worker_processes = new()
     _start(worker_processes)
     worker_processes.notify_workers()  # nobody listens yet
@@ -278,7 +282,7 @@ def test_workers_are_rung_where_they_hung_a_bell(new: Callable[..., WorkerProces
     assert not Path(said["bell"]).exists()
 
 
-def test_a_sign_of_life_that_cannot_be_given_is_noticed(
+def test_failure_to_write_a_heartbeat_is_detected(
     new: Callable[..., WorkerProcesses], settings: Settings
 ) -> None:
     worker_processes = new()
@@ -290,7 +294,7 @@ def test_a_sign_of_life_that_cannot_be_given_is_noticed(
     assert not worker_processes.renew_heartbeat()
 
 
-def test_what_a_killed_worker_leaves_is_ended_and_nothing_else(
+def test_only_processes_left_by_a_killed_worker_are_terminated(
     new: Callable[..., WorkerProcesses],
 ) -> None:
     worker_processes = new("parent")

@@ -8,7 +8,7 @@ from flowctl.tui.app import CockpitOptions
 from tests.screen import Home, Screen
 
 
-def test_it_opens_at_the_pulse_and_asks_before_it_ends(home: Home) -> None:
+def test_cockpit_opens_at_the_overview_and_confirms_quitting(home: Home) -> None:
     async def play(screen: Screen) -> None:
         assert "flowctl  pulse" in screen.lines()[0]
         for key in ("escape", "q"):
@@ -23,7 +23,7 @@ def test_it_opens_at_the_pulse_and_asks_before_it_ends(home: Home) -> None:
     home.play(play)
 
 
-def test_flows_are_gone_into_and_left(home: Home) -> None:
+def test_flows_can_be_entered_and_left(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("2")
         await screen.until_says("1 network")
@@ -37,7 +37,7 @@ def test_flows_are_gone_into_and_left(home: Home) -> None:
     home.play(play)
 
 
-def test_cpus_are_staged_and_applied_at_enter_and_undone(home: Home) -> None:
+def test_concurrency_is_staged_applied_on_enter_and_undone(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")
         await screen.until_says("3 processors")
@@ -53,7 +53,7 @@ def test_cpus_are_staged_and_applied_at_enter_and_undone(home: Home) -> None:
     home.play(play)
 
 
-def test_a_dialog_asks_and_enter_means_no(home: Home) -> None:
+def test_confirmation_dialog_defaults_to_no(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")
         await screen.until_says("3 processors")
@@ -68,7 +68,7 @@ def test_a_dialog_asks_and_enter_means_no(home: Home) -> None:
     home.play(play)
 
 
-def test_a_box_that_is_answered_takes_no_more_keys(home: Home) -> None:
+def test_answered_dialog_ignores_further_keys(home: Home) -> None:
     async def play(screen: Screen) -> None:
         done: list[str] = []
         await screen.press("5")

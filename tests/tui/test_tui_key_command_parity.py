@@ -41,7 +41,7 @@ from flowctl.services.queues import queues, trash
 from flowctl.tui.core.actions import Action
 from flowctl.tui.core.targets import Target
 from flowctl.tui.registry import registry
-from tests import screen, shopfloor, stores
+from tests import sample_cluster, screen, stores
 
 REGISTRY = registry()
 DEEDS = [action for action in REGISTRY if action.effect is not None]
@@ -65,7 +65,7 @@ def filled(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A home in the middle of its day."""
     folder: Path = tmp_path_factory.mktemp("twins") / "filled"
     with screen.home(folder) as made:
-        shopfloor.fill(made.control)
+        sample_cluster.fill(made.control)
         _more(made.control)
     return folder
 

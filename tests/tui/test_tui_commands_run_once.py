@@ -41,7 +41,7 @@ async def output_again(screen: Screen, said: str) -> None:
     await screen.until_says(said)
 
 
-def test_no_way_back_runs_a_command_again(home: Home) -> None:
+def test_navigating_back_never_reruns_a_command(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await enter(screen, "send parse.do 5")
         assert sent(home) == 1
@@ -73,7 +73,7 @@ def test_no_way_back_runs_a_command_again(home: Home) -> None:
     home.play(play, wishes=SHELL)
 
 
-def test_a_command_runs_although_one_leaves_at_once(home: Home) -> None:
+def test_command_runs_even_if_the_view_is_left_immediately(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.type(":send parse.do 5")
         await screen.press("enter", "[")
@@ -126,7 +126,7 @@ def test_a_page_that_is_loaded_again_repeats_no_command(home: Home) -> None:
     assert sent(home) == 1
 
 
-def test_a_program_that_cannot_start_is_told(home: Home) -> None:
+def test_program_that_cannot_start_is_reported(home: Home) -> None:
     found = Queue[Reading]()
     execution = Execution(lambda: answer(["no\0program"], {})[1], home.clock.now)
     execution.then(found.put)

@@ -45,7 +45,7 @@ def agents(live: Command) -> dict[str, str]:
     return {item["name"]: item["status"] for item in items}
 
 
-def test_up_brings_back_agents_that_were_stopped(live: Command) -> None:
+def test_up_restarts_stopped_agents(live: Command) -> None:
     live.ok("agent", "stop", "a2")
     assert "ready: a scheduler and 2 agents (a1, a2)" in live.ok("up", "-d").err
     assert agents(live) == {"a1": "running", "a2": "running"}, "although a2 was ending still"
@@ -57,13 +57,13 @@ def test_up_brings_back_agents_that_were_stopped(live: Command) -> None:
     assert agents(live) == {"a1": "running", "a2": "running"}
 
 
-def test_up_names_agents_that_take_nothing(live: Command) -> None:
+def test_up_lists_agents_that_accept_no_work(live: Command) -> None:
     live.ok("agent", "drain", "a1")
     assert "accepts no new work until you run: flowctl agent resume a1" in live.ok("up", "-d").err
     live.ok("agent", "resume", "a1")
 
 
-def test_changes_tell_what_the_processor_is(live: Command) -> None:
+def test_changes_report_the_processor_status(live: Command) -> None:
     refused = live("start", "off", "--wait")
     assert refused.code == 5
     assert "off is disabled" in refused.err

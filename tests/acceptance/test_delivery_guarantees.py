@@ -19,8 +19,8 @@ from flowctl.state.db.rows import exactly, update
 from flowctl.state.db.tables import SocketRow
 from flowctl.state.networks.flows import Flows
 from tests.cluster import Cluster, until
+from tests.network_driver import STEPS, Stage, stage
 from tests.servers.rabbitmq import RabbitServer
-from tests.stage import STEPS, Stage, stage
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
@@ -134,7 +134,7 @@ def _due_since(flows: Flows, queue: str, moment: datetime) -> None:
     update(flows.database, SocketRow, exactly(SocketRow, queue=queue), timed_at=moment)
 
 
-def test_missed_times_of_a_schedule_run_as_often_as_catchup_says(cluster: Cluster) -> None:
+def test_missed_schedule_times_run_according_to_catchup(cluster: Cluster) -> None:
     """The scheduler finds schedules of every ten minutes that did not run for 65 minutes."""
     with stage(cluster, "missed") as net:
         a = net.coded(CODE, "step")
@@ -154,7 +154,7 @@ def test_missed_times_of_a_schedule_run_as_often_as_catchup_says(cluster: Cluste
         assert runs(net) == Counter({"once": 1, "all": 6})
 
 
-def test_what_expired_never_runs_and_the_rest_does(cluster: Cluster) -> None:
+def test_expired_messages_never_run_and_others_do(cluster: Cluster) -> None:
     with stage(cluster, "expired") as net:
         a = net.coded(CODE, "step")
         a["sockets"] |= {
@@ -198,7 +198,7 @@ def test_a_delayed_call_never_begins_before_its_time(cluster: Cluster) -> None:
         assert len(net.executions()) == 3
 
 
-def test_retries_are_as_many_and_as_far_apart_as_the_recipe_says(cluster: Cluster) -> None:
+def test_retry_count_and_delay_follow_the_recipe(cluster: Cluster) -> None:
     with stage(cluster, "retried") as net:
         retry = {"max": 3, "backoff": "300ms", "cap": "600ms"}
         net.apply({"a": net.coded(CODE, "fails", "step", retry=retry)})
@@ -211,7 +211,7 @@ def test_retries_are_as_many_and_as_far_apart_as_the_recipe_says(cluster: Cluste
         assert all(pause >= least for pause, least in zip(pauses, (0.3, 0.6, 0.6), strict=True))
 
 
-def test_a_rate_holds_for_all_workers_together(cluster: Cluster) -> None:
+def test_rate_limit_applies_across_all_workers(cluster: Cluster) -> None:
     with stage(cluster, "rate") as net:
         net.apply({"a": net.coded(CODE, "timed", cpus=2, rate="20/s")})
         assert len(net.pids("a")) == 2
@@ -223,7 +223,7 @@ def test_a_rate_holds_for_all_workers_together(cluster: Cluster) -> None:
         assert times[-1] - sent >= (64 - 4) / 20
 
 
-def test_a_class_is_made_once_in_each_executor(cluster: Cluster) -> None:
+def test_class_is_instantiated_once_per_executor(cluster: Cluster) -> None:
     with stage(cluster, "made") as net:
         a = {**net.coded(CODE, "use", cpus=4), "source": {"code": CODE, "module": "work:Tool"}}
         net.apply({"a": a})
@@ -236,7 +236,7 @@ def test_a_class_is_made_once_in_each_executor(cluster: Cluster) -> None:
         assert sum(n for word, n in found.items() if word.startswith("used")) == 60
 
 
-def test_what_was_held_back_runs_once_as_soon_as_it_may(cluster: Cluster) -> None:
+def test_held_messages_run_once_when_released(cluster: Cluster) -> None:
     """At the old rate the calls would take hours, which is more than the test waits."""
     with stage(cluster, "held") as net:
         gate, plugs = {"type": "gate", "sockets": {"in": {}}}, ["g.in -> a.step"]
@@ -270,7 +270,7 @@ def test_what_was_held_back_runs_once_as_soon_as_it_may(cluster: Cluster) -> Non
 
 
 @pytest.mark.parametrize("cluster", ["servers"], indirect=True)
-def test_outputs_that_an_alarm_of_the_broker_held_back_run_once(
+def test_outputs_blocked_by_a_broker_alarm_run_once(
     cluster: Cluster, rabbit_server: RabbitServer
 ) -> None:
     with stage(cluster, "alarm") as net:

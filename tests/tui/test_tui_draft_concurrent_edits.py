@@ -81,7 +81,7 @@ def test_escape_does_not_discard_the_newer_draft_of_another_cockpit(home: Home) 
 
 
 @pytest.mark.parametrize("key", ["escape", "u"])
-def test_a_draft_that_was_taken_back_during_its_plan_is_not_applied(
+def test_draft_discarded_during_planning_is_not_applied(
     home: Home, monkeypatch: pytest.MonkeyPatch, key: str
 ) -> None:
     planning, go_on, count = threading.Event(), threading.Event(), recipes.with_affected

@@ -1,4 +1,4 @@
-"""A worker for tests of agentd that does nothing but live: python stand_in.py [MANNER] TOKEN FILE.
+"""A worker for tests of agentd that does nothing but live: python fake_worker.py [MANNER] TOKEN FILE.
 
 It writes its status file as a worker does and ends at SIGTERM. Manners: `stubborn` ignores
 SIGTERM, `crash` ends at once with code 3, `broken` says that its import failed, `parent` starts

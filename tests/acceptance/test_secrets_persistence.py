@@ -43,7 +43,7 @@ def test_a_moved_database_keeps_its_secrets(fresh: Command, tmp_path: Path) -> N
     assert value_in(other.home, fresh.home / "data/secret.keys") == VALUE
 
 
-def test_a_restored_network_asks_for_its_secrets_again(fresh: Command) -> None:
+def test_restored_network_needs_its_secrets_set_again(fresh: Command) -> None:
     fresh.ok("apply", "-", stdin=RECIPE)
     fresh.ok("secret", "set", "api-key", stdin=VALUE)
     fresh.ok("delete", "network", "shop", "-y")

@@ -36,7 +36,7 @@ def test_plan_then_apply_then_nothing_to_do(fresh: Command) -> None:
     assert "nothing to change" in fresh.ok("apply", "-", stdin=RECIPE).err
 
 
-def test_a_tree_shows_what_is_in_what_and_what_leads_to_it(shop: Command) -> None:
+def test_tree_shows_containment_and_upstream_objects(shop: Command) -> None:
     drawn = shop.ok("tree", "shop").out
     assert "├─ parse " in drawn
     assert "│  └─ parse.rows" in drawn
@@ -68,7 +68,7 @@ def test_a_stale_plan_is_refused(fresh: Command, tmp_path: Path) -> None:
     assert fresh.ok("show", "proc", "store", "-o", "json").json["spec"]["cpus"] == 2
 
 
-def test_a_saved_plan_is_carried_out(fresh: Command, tmp_path: Path) -> None:
+def test_saved_plan_is_applied(fresh: Command, tmp_path: Path) -> None:
     saved = tmp_path / "plan.json"
     fresh.ok("plan", "-", "--out", str(saved), stdin=RECIPE)
     fresh.ok("apply", "--plan", str(saved), "-y")
@@ -86,7 +86,7 @@ def test_diff_shows_both_sides(shop: Command) -> None:
     assert "-concurrency: 2\n+concurrency: 5\n" in text
 
 
-def test_all_problems_of_a_recipe_at_once(fresh: Command) -> None:
+def test_all_recipe_errors_are_reported_at_once(fresh: Command) -> None:
     bad = "version: 1\nnetwork: x\nprocessors:\n  a: {sorce: 1, cpus: many}\n  b: {cpus: -1}\n"
     answer = fresh("apply", "-", stdin=bad)
     assert answer.code == 10
@@ -125,7 +125,7 @@ def test_every_kind_is_listed_as_table_and_as_document(shop: Command, kind: str)
     assert isinstance(document["items"], list)
 
 
-def test_every_format_says_the_same(shop: Command) -> None:
+def test_all_output_formats_have_the_same_content(shop: Command) -> None:
     document = shop.ok("ls", "so", "-o", "json").json
     assert yaml.safe_load(shop.ok("ls", "so", "-o", "yaml").out) == document
     lines = shop.ok("ls", "so", "-o", "jsonl").out.splitlines()
@@ -175,7 +175,7 @@ def test_flags_before_and_after_the_verb_mean_the_same(shop: Command) -> None:
     ],
     ids=lambda value: " ".join(value) if isinstance(value, tuple) else "",
 )  # fmt: skip
-def test_errors_say_what_and_what_to_do(
+def test_errors_give_the_cause_and_the_remedy(
     shop: Command, words: tuple[str, ...], code: int, said: str
 ) -> None:
     answer = shop(*words)
@@ -186,7 +186,7 @@ def test_errors_say_what_and_what_to_do(
     assert "Traceback" not in answer.err
 
 
-def test_an_error_is_json_where_the_answer_would_be(shop: Command) -> None:
+def test_error_is_json_when_json_output_is_requested(shop: Command) -> None:
     answer = shop("show", "proc", "prase", "-o", "json")
     assert json.loads(answer.err)["error"] == {
         "code": 4,
@@ -198,7 +198,7 @@ def test_an_error_is_json_where_the_answer_would_be(shop: Command) -> None:
     }
 
 
-def test_an_unreachable_database_is_one_line(fresh: Command) -> None:
+def test_unreachable_database_gives_a_one_line_error(fresh: Command) -> None:
     url = f"postgresql://me:secret@127.0.0.1:{free_port()}/none"
     answer = fresh("ls", "proc", FLOWCTL_STATE=url)
     assert answer.code == 7
@@ -207,7 +207,7 @@ def test_an_unreachable_database_is_one_line(fresh: Command) -> None:
     assert "secret" not in answer.err
 
 
-def test_an_unreachable_broker_leaves_listings_alive(fresh: Command) -> None:
+def test_listings_work_with_an_unreachable_broker(fresh: Command) -> None:
     fresh.ok("apply", "-", stdin=RECIPE)
     url = f"amqp://guest:guest@127.0.0.1:{free_port()}/%2f"
     answer = fresh("ls", "queues", FLOWCTL_BROKER=url)
@@ -238,7 +238,7 @@ def test_a_closed_pipe_is_quiet(shop: Command) -> None:
     assert done.stderr == ""
 
 
-def test_nothing_is_coloured_in_a_pipe_unless_asked(shop: Command) -> None:
+def test_piped_output_is_coloured_only_on_request(shop: Command) -> None:
     assert "\x1b" not in shop.ok("ls", "proc").out
     assert "\x1b" in shop.ok("ls", "proc", "--color", "always").out
     assert "\x1b" in shop("ls", "proc", FORCE_COLOR="1").out
@@ -274,7 +274,7 @@ def test_other_code_keeps_the_module_and_the_class(fresh: Command) -> None:
     assert (source["module"], "title" in source["code"]) == ("to_case:Case", True)
 
 
-def test_one_of_many_that_fails_does_not_stop_the_others(fresh: Command) -> None:
+def test_one_failing_object_does_not_stop_the_others(fresh: Command) -> None:
     fresh.ok("apply", "-", stdin=RECIPE)
     answer = fresh("pause", "parse", "nobody", "store")
     assert answer.code == 3
@@ -284,7 +284,7 @@ def test_one_of_many_that_fails_does_not_stop_the_others(fresh: Command) -> None
     assert fresh("pause", "nobody", "noone").code == 4
 
 
-def test_messages_that_wait_are_not_lost_by_a_delete(fresh: Command) -> None:
+def test_delete_does_not_lose_queued_messages(fresh: Command) -> None:
     fresh.ok("apply", "-", stdin=RECIPE)
     fresh.ok("send", "parse.rows", '"a b"')
     refused = fresh("delete", "network", "shop", "-y")
@@ -295,7 +295,7 @@ def test_messages_that_wait_are_not_lost_by_a_delete(fresh: Command) -> None:
     fresh.ok("delete", "network", "shop", "-y", "--purge")
 
 
-def test_queues_can_be_looked_into_and_changed(fresh: Command) -> None:
+def test_queues_can_be_inspected_and_modified(fresh: Command) -> None:
     fresh.ok("apply", "-", stdin=RECIPE)
     ids = fresh.ok("send", "parse.rows", "-", "--each", stdin='"a"\n"b"\n"c"\n').out.split()
     assert len(ids) == 3
@@ -311,7 +311,7 @@ def test_queues_can_be_looked_into_and_changed(fresh: Command) -> None:
     assert "1 message removed" in fresh.ok("queue", "purge", "store.save", "-y").err
 
 
-def test_the_database_as_a_whole(fresh: Command) -> None:
+def test_database_commands(fresh: Command) -> None:
     fresh.ok("db", "init")
     assert "schema" in fresh.ok("db", "check").err
     fresh.ok("apply", "-", stdin=RECIPE)
@@ -321,7 +321,7 @@ def test_the_database_as_a_whole(fresh: Command) -> None:
     assert fresh.ok("ls", "net", "-o", "name").out == ""
 
 
-def test_settings_say_where_they_come_from(fresh: Command) -> None:
+def test_settings_show_their_source(fresh: Command) -> None:
     items = fresh("config", "view", "-o", "json", FLOWCTL_LOG_LEVEL="debug").json["items"]
     assert {
         "setting": "log_level",
@@ -361,7 +361,7 @@ def test_names_complete_in_the_shell(shop: Command, line: str, offered: set[str]
     assert set(answer.out.split()) == offered, answer
 
 
-def test_status_without_daemons_is_unhealthy_and_says_why(shop: Command) -> None:
+def test_status_without_daemons_is_unhealthy_and_gives_the_reason(shop: Command) -> None:
     answer = shop("status")
     assert answer.code == 8
     assert "no active scheduler" in answer.out
